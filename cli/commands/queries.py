@@ -17,7 +17,7 @@ from gossamer.cli.common.output import Column, natural, note, number, print_json
 from gossamer.cli.common.suggestions import suggest
 from gossamer.peers.inputs import Json, routes
 
-from .lookup import PLACE, text
+from .lookup import PLACE, note_doubt, text
 
 # As in `peers/model/queries.py`, which commands do not load.
 _REACHABILITY = "gossamer-reachability"
@@ -72,7 +72,8 @@ def query(
     gossamer query load
 
     PAYLOAD ('-' reads stdin) and each response are limited to 1,024 bytes. Silent members are
-    listed on stderr. Exits with 1 if none responds.
+    listed on stderr, as is a warning if the peer may not know all members. Exits with 1 if none
+    responds.
     """
     client = PeerClient(peer, timeout=timeout + TIMEOUT)
     data = sys.stdin.buffer.read(1 << 14) if payload == "-" else os.fsencode(payload)
@@ -93,6 +94,7 @@ def query(
         _note("Failed", found["failed"])
         _note("No reply", found["no_reply"])
         _note("Not asked", found["not_asked"])
+        note_doubt(found)
     if not answers:
         command = suggest("run", on=f"query:{name}=COMMAND")
         hint = f"; '{command}' sets a handler"
@@ -147,8 +149,8 @@ _MISSING = {
 def reachability(timeout: float, peer: PeerAt, as_json: bool) -> None:
     """Check that one peer can reach all members over UDP.
 
-    Exits with 1 if a live member does not respond. Dead members and those too old to support
-    queries are skipped.
+    Exits with 1 if a live member does not respond, or if the peer has not joined its mesh. Dead
+    members and those too old to support queries are skipped.
     """
     client = PeerClient(peer, timeout=timeout + TIMEOUT)
     found = _ask(client, routes.query(_REACHABILITY, timeout))
@@ -161,7 +163,11 @@ def reachability(timeout: float, peer: PeerAt, as_json: bool) -> None:
     members: dict[str, Json] = {
         n: {"name": n, "address": "-", "status": "forgotten", "path": None} for n in missing
     }
-    members |= {each["name"]: each for each in client.ask(routes.MEMBERS)["members"]}
+    listed = client.ask(routes.MEMBERS)
+    members |= {each["name"]: each for each in listed["members"]}
+    # A peer before 0.19.0 gives reasons only with its members.
+    reasons = (found if "reasons" in found else listed).get("reasons", [])
+    doubt = {"degraded": bool(reasons), "reasons": reasons}
     for name, each in members.items():
         path = each["path"]
         if name in has_replied:
@@ -177,16 +183,30 @@ def reachability(timeout: float, peer: PeerAt, as_json: bool) -> None:
         rows.append({**each, "reply": reply, "why": why})
     counts = _count_replies(len(reached), len(missing), len(not_asked))
     if as_json:
-        print_json(
-            {"reached": reached, "missing": missing, "not_asked": not_asked, "faults": faults}
-        )
-    elif rows:
-        show(_PROBLEM, sorted(rows, key=lambda it: (it["reply"], natural(it["name"]))))
+        replies = {"reached": reached, "missing": missing, "not_asked": not_asked}
+        print_json({**replies, "faults": faults, **doubt})
+    else:
+        if rows:
+            show(_PROBLEM, sorted(rows, key=lambda it: (it["reply"], natural(it["name"]))))
+        note_doubt(doubt)
+    _require_joined(reasons)
     if missing:
         hint = ". No other member did, so check the network of this peer first"
         raise NegativeAnswer(f"Only {counts}{hint if len(missing) > len(reached) == 1 else ''}.")
     if not as_json:
         say(f"{counts}.")
+
+
+def _require_joined(reasons: list[Json]) -> None:
+    if not reasons:
+        return
+    from gossamer.peers.model import Effect, effects_of
+
+    if Effect.NOT_JOINED in effects_of(reason["code"] for reason in reasons):
+        raise NegativeAnswer(
+            "The peer cannot check all members before it has joined; wait, or ask another with"
+            " --http HOST:PORT."
+        )
 
 
 def _why_not_asked(member: str, code: str) -> str:

@@ -422,7 +422,7 @@ class InfoJson(DoubtJson):
     """Only while a member that has missed these deregistrations is cut off."""
 
 
-class QueryResultJson(TypedDict):
+class QueryResultJson(DoubtJson):
     """The result of a query; `base64` also has those answers that are not UTF-8."""
 
     answers: dict[str, str]

@@ -2,12 +2,14 @@
 
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
+from dataclasses import field
 from typing import Self
 
-from gossamer.gossip import late_dataclass, set_module
+from gossamer.gossip import Reason, late_dataclass, set_module
 
 from ._documents import QueryResultJson
 from ._errors import BadInput
+from ._instance import read_reasons, show_reasons
 from .broadcasts import check_broadcast_name
 
 QUERY_BYTES = 1024
@@ -54,6 +56,16 @@ class QueryResult:
     """The rest of `silent`, with the faults that this peer knows, such as `suspect`; or ''."""
     not_asked: Mapping[str, str]
     """The members that could not be asked, and why: `earlier release`, `dead` or `no member`."""
+    reasons: tuple[Reason, ...] = field(default=(), compare=False)
+    """Why the asking peer may not have known all members, such as `not-joined` or `alone`.
+
+    A peer before 0.19.0 gives none.
+    """
+
+    @property
+    def degraded(self) -> bool:
+        """Whether it has `reasons`."""
+        return bool(self.reasons)
 
     @property
     def texts(self) -> dict[str, str]:
@@ -66,9 +78,9 @@ class QueryResult:
         answers = {name: text.encode() for name, text in shown["answers"].items()}
         answers |= {name: b64decode(text) for name, text in shown["base64"].items()}
         silent, no_handler = tuple(shown["silent"]), tuple(shown["no_handler"])
-        return cls(
-            answers, silent, no_handler, shown["failed"], shown["no_reply"], shown["not_asked"]
-        )
+        failed, no_reply, not_asked = shown["failed"], shown["no_reply"], shown["not_asked"]
+        reasons = read_reasons(shown) if shown.get("reasons") else ()  # older peers lack them
+        return cls(answers, silent, no_handler, failed, no_reply, not_asked, reasons)
 
     def to_json(self) -> QueryResultJson:
         """Return the document of `gossamer query --json`."""
@@ -85,6 +97,7 @@ class QueryResult:
                 for name, data in self.answers.items()
                 if texts[name].encode() != data
             },
+            **show_reasons(self.reasons),
         }
 
 

@@ -101,6 +101,7 @@ class Operator(Protocol):
 
         `members` are names or patterns, and `service` chooses the owners of its instances.
         A member must match all filters. Its handler runs at most once.
+        It does not wait for the join: the result has `reasons` if this peer may lack members.
         Raises `BadInput`, `TooLarge`, `NotFound` if no member matches, or `Unavailable` if 64
         queries are open; nobody was asked then.
         """

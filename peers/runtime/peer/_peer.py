@@ -385,12 +385,14 @@ class Peer(Lookups, Actions, Broadcasting):
         service: str | None = None,
     ) -> QueryResult:
         self._life.check_running()
-        serving = None
+        # Read before the choice: a peer that joins during the query has still not asked the others.
+        serving, reasons = None, self._reasons
         if service is not None:
-            owners = self._registry.finding.registrants(self.lookup(service, all=True))
+            found = self.lookup(service, all=True)
+            owners, reasons = self._registry.finding.registrants(found), found.reasons
             serving = await self._queries.replace_keepers(owners, timeout)
-        chosen = self._queries.choose(members, zone, serving)
-        return await self._queries.ask(name, payload, timeout, chosen)
+        chosen = self._queries.choose(members, zone, serving, reasons)
+        return await self._queries.ask(name, payload, timeout, chosen, reasons)
 
     def answer(self, name: str, function: Callable[[Query], object]) -> Callable[[], None]:
         """Set the handler of the queries of a name; return a function that removes it.

@@ -12,19 +12,22 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.gossip import Capability, Gossip, Member, Status
+from gossamer.gossip import Capability, Gossip, Member, Reason, Status, compose
 from gossamer.gossip.messages import QueryRequest, ReplyKind
 from gossamer.gossip.state import MemberFlags
 from gossamer.gossip.sync.queries import Finish, QueryCall
 from gossamer.peers.model import (
     BadInput,
+    Effect,
     GossamerError,
     NotFound,
     Unavailable,
     check_seconds,
     check_text,
     check_zone,
+    join_reasons,
     read_duration,
+    with_effect,
 )
 from gossamer.peers.model.broadcasts import check_broadcast_name, check_payload
 from gossamer.peers.model.keepers import WORKERS_QUERY, decode_workers, server_of
@@ -83,7 +86,11 @@ class QueryRunner:
         return serving
 
     def choose(
-        self, patterns: str | Sequence[str] | None, zone: str | None, owners: Collection[str] | None
+        self,
+        patterns: str | Sequence[str] | None,
+        zone: str | None,
+        owners: Collection[str] | None,
+        reasons: tuple[Reason, ...],
     ) -> dict[str, str]:
         """Return the members that match all choices, each with a reason not to ask it, or ''."""
         gossip, zone = self._gossip, check_zone(zone)
@@ -102,13 +109,18 @@ class QueryRunner:
         if not names:
             choices = {"name": patterns, "zone": zone, "service": owners}
             by = " and ".join(word for word, value in choices.items() if value is not None)
-            raise NotFound(f"no member matches the {by} that you gave: nobody was asked", "members")
+            raise _no_match(by, reasons)
         return dict(sorted(({name: found[name] for name in names} | strangers).items()))
 
     async def ask(
-        self, name: str, payload: bytes | str, seconds: float, chosen: dict[str, str]
+        self,
+        name: str,
+        payload: bytes | str,
+        seconds: float,
+        chosen: dict[str, str],
+        reasons: tuple[Reason, ...] = (),
     ) -> QueryResult:
-        """Ask the members that `choose` has returned."""
+        """Ask the members that `choose` has returned; `reasons` are those to doubt that choice."""
         queries, data = self._gossip.queries, check_payload(payload, QUERY_BYTES)
         within = _read_timeout(seconds)
         asked = [member for member, why in chosen.items() if not why]
@@ -129,9 +141,11 @@ class QueryRunner:
                     await completed.wait()
         finally:
             queries.close(call, self._life.now)
-        return self._result(call, chosen)
+        return self._result(call, chosen, reasons)
 
-    def _result(self, call: QueryCall, chosen: dict[str, str]) -> QueryResult:
+    def _result(
+        self, call: QueryCall, chosen: dict[str, str], reasons: tuple[Reason, ...]
+    ) -> QueryResult:
         answers, no_handler, failed = {}, [], {}
         for name, reply in sorted(call.replies.items()):
             if reply.kind is ReplyKind.ANSWER:
@@ -144,7 +158,7 @@ class QueryRunner:
         rows, paths = self._gossip.members, self._gossip.blocked_paths
         no_reply = {n: _faults(rows.get(n), paths.get(n)) for n in silent if n not in call.replies}
         not_asked = {name: why for name, why in chosen.items() if why}
-        return QueryResult(answers, silent, tuple(no_handler), failed, no_reply, not_asked)
+        return QueryResult(answers, silent, tuple(no_handler), failed, no_reply, not_asked, reasons)
 
     def answer(self, name: str, handler: "FunctionCheck") -> Callable[[], None]:
         """Set the handler of a name; return a function that removes it, in any thread."""
@@ -204,6 +218,13 @@ def as_handler(function: Callable[[Query], object]) -> "FunctionCheck":
     if not callable(function):
         raise BadInput("function", f"function must be callable, not {type(function).__name__}")
     return FunctionCheck(function)
+
+
+def _no_match(by: str, reasons: tuple[Reason, ...]) -> NotFound:
+    text = f"no member matches the {by} that you gave: nobody was asked"
+    if doubts := with_effect(reasons, Effect.WITHOUT_MESH):
+        text = compose(text, "; ", join_reasons(doubts))
+    return NotFound(text, "members")
 
 
 def _read_timeout(seconds: float) -> float:

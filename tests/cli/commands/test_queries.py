@@ -3,10 +3,11 @@
 import json
 from dataclasses import astuple
 
+import pytest
 from real import command_line
 from virtual.canned_peer import canned_peer
 
-from gossamer import QueryResult
+from gossamer import QueryResult, Reason
 from gossamer.cli.common.failures import NegativeAnswer
 from gossamer.peers.model.queries import REACHABILITY
 
@@ -62,3 +63,29 @@ def test_reachability_names_a_missing_member_that_was_forgotten_meanwhile(monkey
     canned_peer(monkeypatch, answers)
     code, out, _ = gossamer("reachability")
     assert (code, out.splitlines()[1].split()[:4]) == (1, ["b", "-", "forgotten", "missing"])
+
+
+def test_a_query_prints_its_reasons_and_succeeds(monkeypatch):
+    found = QueryResult(
+        {"a": b"1"}, (), (), {}, {}, {}, (Reason("not-joined", "no seed responds"),)
+    )
+    canned_peer(monkeypatch, {"/v1/queries/load": found.to_json()})
+    code, _, err = gossamer("query", "load")
+    assert (code, err) == (0, "This response is degraded: no seed responds.\n")
+    code, out, err = gossamer("query", "load", "--json")
+    assert (code, json.loads(out)["reasons"][0]["code"], err) == (0, "not-joined", "")
+
+
+@pytest.mark.parametrize("is_older", [False, True])
+@pytest.mark.parametrize(("reason", "wanted"), [("not-joined", 1), ("clock", 1), ("alone", 0)])
+def test_reachability_fails_before_the_join(monkeypatch, reason, wanted, is_older):
+    reasons = (Reason(reason, "no seed responds"),)
+    found = QueryResult({}, ("a",), ("a",), {}, {}, {}, reasons).to_json()
+    # A newer peer may have joined between the two requests.
+    members = {"members": [], "reasons": found.pop("reasons") if is_older else []}
+    canned_peer(monkeypatch, {f"/v1/queries/{REACHABILITY}": found, "/v1/members": members})
+    code, out, err = gossamer("reachability")
+    assert (code, out) == (wanted, "" if wanted else "1 of 1 member replied.\n")
+    assert "no seed responds" in err
+    code, out, _ = gossamer("reachability", "--json")
+    assert (code, json.loads(out)["reasons"][0]["code"]) == (wanted, reason)

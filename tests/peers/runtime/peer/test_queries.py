@@ -1,6 +1,7 @@
 """Queries between whole peers."""
 
 import asyncio
+import pickle
 import threading
 from collections import Counter
 
@@ -94,6 +95,48 @@ async def test_members_are_chosen_by_name_zone_and_service(autojump_clock):
         for choice in ({"members": []}, {"zone": "x", "service": "orders"}):
             with pytest.raises(NotFound):
                 await a.query("q", **choice)
+
+
+def _codes(result):
+    return [reason.code for reason in result.reasons]
+
+
+async def test_a_query_has_the_reasons_of_the_time_when_its_members_were_chosen(autojump_clock):
+    async with open_town() as town:
+        b = await town.start(2)
+        b.register("orders", port=80)
+        b.answer("q", _echo)
+        for choice in ({}, {"service": "orders"}):
+            early = await b.query("q", "hi", **choice)
+            assert (early.texts, _codes(early)) == ({"p2": "hi"}, ["not-joined"])
+        for copy in (QueryResult.from_json(early.to_json()), pickle.loads(pickle.dumps(early))):
+            assert (copy.degraded, copy.reasons) == (True, early.reasons)
+        with pytest.raises(NotFound, match=r"nobody was asked; .*not joined"):
+            await b.query("q", members="p1")
+
+        async def join(_):
+            await town.start(1)
+            await b.joined()
+
+        b.answer("join", join)
+        during = await b.query("join", timeout=60)
+        assert ([*during.answers], _codes(during)) == (["p2"], ["not-joined"])
+        await until(lambda: not b.members().reasons, 30)
+        late = await b.query("q")
+        assert (late.silent, late.degraded) == (("p1",), False)
+
+
+async def test_a_query_at_a_peer_that_is_alone_says_so(autojump_clock):
+    async with open_town() as town:
+        a = await town.start(1, join=["no-such-seed"])
+        await until(lambda: a.condition().joined, 30, 0.5)
+        assert _codes(await a.query("q")) == ["alone"]
+
+
+def test_the_result_of_an_older_peer_has_no_reasons():
+    shown = QueryResult({"a": b"1"}, (), (), {}, {}, {}).to_json()
+    del shown["reasons"], shown["degraded"]
+    assert QueryResult.from_json(shown).reasons == ()
 
 
 async def test_the_largest_query_and_answer_pass(autojump_clock):

@@ -81,6 +81,17 @@ async def test_failures_are_logged_and_the_asker_gets_only_the_status(caplog):
     assert len(line) < 600
 
 
+async def test_the_asker_learns_of_a_long_response_while_the_command_goes_on(caplog):
+    on = "query:q=seq 500; until [ -e go ]; do sleep 0.01; done; seq 500; echo done > out"
+    async with peer_with(on, "query:full=printf %01024d 0") as peer:
+        found = await peer.query("q", timeout=20)
+        assert found.failed == {"a": "its response is longer than 1024 bytes"}
+        await trio.Path("go").touch()
+        assert (await peer.query("full", timeout=20)).texts == {"a": "0" * 1024}
+    assert read("out") == b"done\n"
+    assert "query:q has succeeded, but its response is longer" in caplog.text
+
+
 async def test_a_child_that_keeps_the_pipes_goes_on_and_delays_nothing():
     async with peer_with("query:q=sleep 60 & echo $!") as peer:
         child = int((await peer.query("q", "unread", timeout=20)).answers["a"])

@@ -12,6 +12,12 @@ from gossamer import ConfigError, PeerConfig
         ("member=./a, service:s/x=./b,c", ["member=./a", "service:s/x=./b,c"]),
         ("member=./a\n\n broadcast:x=./b\n", ["member=./a", "broadcast:x=./b"]),
         ("member=echo 'a,member=b\nc' \"it's\"", ["member=echo 'a,member=b\nc' \"it's\""]),
+        ("member=./a, missed=./b\nmissed=7z x", ["member=./a", "missed=./b", "missed=7z x"]),
+        ("member=./a seen=1,missed=0", ["member=./a seen=1,missed=0"]),
+        (
+            "member=echo n=1,missed=$GOSSAMER_EVENT_MISSED",
+            ["member=echo n=1,missed=$GOSSAMER_EVENT_MISSED"],
+        ),
         ("OFF", []),
     ],
 )
@@ -35,6 +41,7 @@ def test_a_file_has_handlers_and_off_cancels_them(tmp_path, monkeypatch):
         "./hook", "user:deploy=x", "broadcast=x", "broadcast:a=", "broadcast:a b=x", "member:a=x",
         "service:a-*=x", "service:a/b/c=x", "member=a\0", ["query:a=x", "query:a=y"], [5], 5,
         ["member=x"] * 257, "query:gossamer-reachability=x", f"query:{'é' * 100}=x",
+        "missed:a=x", "missed=",
     ],
     ids=lambda on: repr(on)[:30],
 )  # fmt: skip

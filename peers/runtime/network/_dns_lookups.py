@@ -2,12 +2,22 @@
 
 import socket
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from gossamer._libraries import needs
 from gossamer.gossip import Address
 
-# In seconds; by then the resolver has tried a second name server, if the host has one.
+if TYPE_CHECKING:
+    from dns.resolver import BaseResolver
+
+# In seconds: how long a lookup may take if no name server is silent.
 _LIFETIME = 4.5
+
+
+def _lifetime(resolver: "BaseResolver") -> float:
+    """Return a limit that lets a lookup reach the last name server, with each search domain."""
+    names = 1 + max(len(resolver.search), 1)  # without a list, the host's own domain is tried
+    return _LIFETIME + names * (len(resolver.nameservers) - 1) * resolver.timeout
 
 
 async def find_services(name: str) -> list[Address]:
@@ -30,7 +40,7 @@ async def find_services(name: str) -> list[Address]:
         answer = await resolver.resolve(
             name,
             dns.rdatatype.SRV,
-            lifetime=_LIFETIME,
+            lifetime=_lifetime(resolver),
             search=True,
             backend=dns.asyncbackend.get_backend("trio"),
         )
@@ -69,7 +79,7 @@ async def find_addresses(name: str, servers: Sequence[Address]) -> list[str]:
             answer = await resolver.resolve(
                 name,
                 kind,
-                lifetime=_LIFETIME,
+                lifetime=_lifetime(resolver),
                 raise_on_no_answer=False,
                 backend=dns.asyncbackend.get_backend("trio"),
             )

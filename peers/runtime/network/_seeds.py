@@ -4,11 +4,11 @@ The peer looks up all names side by side, so that a name that hangs does not del
 The core handles seeds that are down: it tries all addresses without end.
 """
 
-import socket
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import chain
 from pathlib import Path
+from typing import TypeVar
 
 import trio
 
@@ -24,12 +24,26 @@ from gossamer.peers.runtime.settings import (
 )
 from gossamer.peers.system.files import read_file
 from gossamer.peers.system.log import Log, logger, speaker_of
-from gossamer.peers.system.process import FileThreads, none_left
+from gossamer.peers.system.process import FileThreads
 
 from ._lan_seed import NOBODY_ANNOUNCED, LanSeed
 from ._network import Network, SocketNetwork
+from ._seed_lookups import (
+    NO_DESCRIPTOR,
+    NO_SERVER,
+    NOTHING,
+    NameLookups,
+    PeriodicLookups,
+    Resolve,
+    SeedName,
+)
 
-_LOOKUP_TIME = 5.0
+T = TypeVar("T")
+
+# In seconds: how long the start of a peer waits for its seeds' names.
+_START_TIME = 5.0
+JOIN_TIME = 9.0
+"""How long a join waits: longer than for a silent name server, but not than its HTTP client."""
 _PERIOD = 30.0
 # An orchestrator publishes the names of peers a few seconds after it starts them.
 _PERIOD_ALONE = 2.0
@@ -38,15 +52,7 @@ FILES = 4 * SEED_LIMIT
 # In bytes.
 _FILE_LIMIT = 64 * 1024
 
-NO_SUCH_NAME = {socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME)}
-"""The errors of a lookup that say that a name has no addresses; some systems lack the second."""
-
 _EMPTY = Resolved((), "names no seed")
-_NOTHING = Resolved((), "does not resolve")
-_NO_DESCRIPTOR = Resolved(
-    (), "cannot be looked up, because no file descriptor is left", Absence.UNKNOWN
-)
-_NO_SERVER = Resolved((), "does not resolve, because no name server responds", Absence.UNKNOWN)
 
 
 class SeedAddresses:
@@ -64,6 +70,7 @@ class SeedAddresses:
     ) -> None:
         self.threads = threads or FileThreads("seed files")
         self._network = network
+        self._names = NameLookups(network)
         self._log = log
         # A socket bound to one family cannot send to the other.
         self._six = ":" in bound
@@ -76,7 +83,7 @@ class SeedAddresses:
         self._bound = (bound, port)
         self._cluster = cluster
         self._lan_seeds: dict[Seed, LanSeed] = {}
-        self._lan_changed = trio.Event()
+        self._news = trio.Event()
         self._has_warned = False
         self._sibling: dict[str, Resolved] = {}
 
@@ -142,22 +149,17 @@ class SeedAddresses:
         whether there is another peer at all.
         """
         for seed, now in found.items():
-            before = self._found.get(seed, _NOTHING)
+            before = self._found.get(seed, NOTHING)
             certain = now.absence is Absence.NOBODY
             replaces = now.addresses or not before.addresses or (alone and certain)
             self._found[seed] = now if replaces or now.is_discovered else before
 
-    async def look_up(self, seeds: Iterable[Seed]) -> dict[Seed, Resolved]:
-        """Return the present addresses of each seed."""
-        found = dict.fromkeys(seeds, _NO_SERVER)
-
-        async def look_up_one(seed: Seed) -> None:
-            found[seed] = await self._look_up(seed)
-
-        async with trio.open_nursery() as nursery:
-            for seed in found:
-                nursery.start_soon(look_up_one, seed)
-        return found
+    async def look_up(
+        self, seeds: Iterable[Seed], within: float = _START_TIME
+    ) -> dict[Seed, Resolved]:
+        """Return the present addresses of each seed, as far as its names resolve in time."""
+        resolve = partial(self._names.resolve, deadline=trio.current_time() + within)
+        return await self._look_up_all(seeds, resolve)
 
     async def release(self, seeds: Iterable[Seed]) -> None:
         """Stop announcing those of these seeds that were looked up, but not kept."""
@@ -176,43 +178,56 @@ class SeedAddresses:
         changed: Callable[[], None],
         prepare: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        """Look everything up periodically, and after announcements.
+        """Look everything up periodically, and follow announcements and slow lookups.
 
         If the result differs, await `prepare`, and then call `changed`.
         """
-        while True:
-            with trio.move_on_after(_PERIOD_ALONE if alone() else _PERIOD):
-                await self._lan_changed.wait()
-            self._lan_changed = trio.Event()
-            before, unresolved = self.resolved, self.unresolved
-            fixed = (SeedKind.ADDRESS,)
-            seeds = [
-                seed for seed in self._found if seed.kind not in fixed or not numeric(seed.target)
-            ]
-            self.keep(await self.look_up(seeds), alone=alone())
-            for text in unresolved:
-                if text not in self.unresolved:
-                    self._log.info("seed %s now resolves", text)
-            if not (alone() or self.addresses):
-                # Another peer may have joined this one before `not-joined` was first logged.
-                self.warn_of_unresolved()
-            if self.resolved != before:
-                if prepare is not None:
-                    await prepare()
-                changed()
+        async with trio.open_nursery() as nursery:
+            lookups = PeriodicLookups(self._names, nursery, self._wake)
+            began = trio.current_time()
+            while True:
+                with trio.move_on_at(began + (_PERIOD_ALONE if alone() else _PERIOD)) as period:
+                    await self._news.wait()
+                self._news = trio.Event()
+                if period.cancel_called:
+                    began = trio.current_time()
+                    lookups.begin_period()
+                if await self._refresh(lookups.resolve, alone):
+                    if prepare is not None:
+                        await prepare()
+                    changed()
+
+    async def _refresh(self, resolve: Resolve, alone: Callable[[], bool]) -> bool:
+        """Keep the present addresses of all seeds; return whether they differ."""
+        before, unresolved = self.resolved, self.unresolved
+        fixed = (SeedKind.ADDRESS,)
+        seeds = [seed for seed in self._found if seed.kind not in fixed or not numeric(seed.target)]
+        self.keep(await self._look_up_all(seeds, resolve), alone=alone())
+        for text in unresolved:
+            if text not in self.unresolved:
+                self._log.info("seed %s now resolves", text)
+        if not (alone() or self.addresses):
+            # Another peer may have joined this one before `not-joined` was first logged.
+            self.warn_of_unresolved()
+        return self.resolved != before
 
     # A method, because `serve` replaces the event.
-    def _note_announcement(self) -> None:
-        self._lan_changed.set()
+    def _wake(self) -> None:
+        self._news.set()
 
-    async def _look_up(self, seed: Seed) -> Resolved:
+    async def _look_up_all(self, seeds: Iterable[Seed], resolve: Resolve) -> dict[Seed, Resolved]:
+        return await _side_by_side(partial(self._look_up, resolve), seeds)
+
+    async def _look_up(self, resolve: Resolve, seed: Seed) -> Resolved:
         match seed.kind:
             case SeedKind.ADDRESS:
-                return await self._in_time(partial(self._resolve, seed.target, seed.port))
+                return await self._look_up_hosts([(seed.target, seed.port)], resolve)
             case SeedKind.SERVICE:
-                return await self._look_up_service(seed.target)
+                record = await resolve(SeedName(seed.target))
+                targets = record.addresses
+                return await self._look_up_hosts(targets, resolve) if targets else record
             case SeedKind.FILE:
-                return await self._read(seed)
+                return await self._read(seed, resolve)
             case SeedKind.MDNS:
                 return await self._discover(seed)
 
@@ -226,69 +241,35 @@ class SeedAddresses:
                     self._cluster,
                     self._network,
                     self._bound,
-                    self._note_announcement,
+                    self._wake,
                     partial(self._log.warning, "seed %s reaches no other host: %s", seed.text),
                 )
             except OSError:  # its event loop needs descriptors
-                return _NO_DESCRIPTOR._replace(is_discovered=True)
+                return NO_DESCRIPTOR._replace(is_discovered=True)
         return await self._lan_seeds[seed].look_up()
 
-    async def _in_time(self, find: Callable[[], Awaitable[list[Address]]]) -> Resolved:
-        """Return the addresses of a name that this peer can send to."""
-        addresses: list[Address] = []
-        try:
-            with trio.move_on_after(_LOOKUP_TIME) as limit:
-                addresses = await find()
-        except OSError as error:
-            if none_left():  # the system then often reports an unknown name
-                return _NO_DESCRIPTOR
-            return _NOTHING if error.errno in NO_SUCH_NAME else _NO_SERVER
-        if limit.cancelled_caught:
-            return _NO_SERVER
-        return self._usable(addresses)
+    async def _look_up_hosts(self, hosts: Iterable[Address], resolve: Resolve) -> Resolved:
+        """Return those addresses of the hosts that this peer can send to."""
 
-    def _usable(self, addresses: list[Address]) -> Resolved:
+        async def look_up(host: Address) -> Resolved:
+            literal = numeric(host[0])
+            return Resolved([(literal, host[1])]) if literal else await resolve(SeedName(*host))
+
+        found = (await _side_by_side(look_up, hosts)).values()
+        if addresses := list(chain.from_iterable(each.addresses for each in found)):
+            return self._usable(addresses)
+        # A failing name server says more than an unknown name.
+        return next((each for each in found if each.absence is Absence.UNKNOWN), NOTHING)
+
+    def _usable(self, addresses: Sequence[Address]) -> Resolved:
         usable = [each for each in addresses if (self._six if ":" in each[0] else self._four)]
-        if usable or not addresses:
-            return Resolved(tuple(dict.fromkeys(usable))) if usable else _NOTHING
+        if usable:
+            return Resolved(tuple(dict.fromkeys(usable)))
         family = "IPv4" if self._six else "IPv6"
         why = f"has only {family} addresses, to which {speaker_of(self._log)} cannot send"
         return Resolved((), why, Absence.ELSEWHERE)
 
-    async def _resolve(self, host: str, port: int) -> list[Address]:
-        literal = numeric(host)
-        if literal is not None:
-            return [(literal, port)]
-        return await self._network.resolve(host, port)
-
-    async def _look_up_service(self, name: str) -> Resolved:
-        """Return the addresses of those targets of an SRV record that resolve in time."""
-        targets: dict[Address, list[Address]] = {}
-        resolved = await self._in_time(partial(self._resolve_targets, name, targets))
-        addresses = list(chain.from_iterable(targets.values()))
-        return self._usable(addresses) if addresses else resolved
-
-    async def _resolve_targets(
-        self, name: str, targets: dict[Address, list[Address]]
-    ) -> list[Address]:
-        """Fill `targets`, which keeps the early results after a timeout or an error."""
-        errors: list[OSError] = []
-
-        async def resolve(target: Address) -> None:
-            try:
-                targets[target] = await self._resolve(*target)
-            except OSError as error:
-                errors.append(error)
-
-        targets.update((target, []) for target in await self._network.services(name))
-        async with trio.open_nursery() as nursery:
-            for target in targets:
-                nursery.start_soon(resolve, target)
-        if errors:  # a failing name server says more than an unknown name
-            raise min(errors, key=lambda error: error.errno in NO_SUCH_NAME)
-        return list(chain.from_iterable(targets.values()))
-
-    async def _read(self, seed: Seed) -> Resolved:
+    async def _read(self, seed: Seed, resolve: Resolve) -> Resolved:
         """Look up the seeds in a file; a file that cannot be read changes nothing."""
         complaint, is_missing = "", False
         try:
@@ -304,7 +285,7 @@ class SeedAddresses:
                 "seed %s %s; %s keeps retrying", seed.text, complaint, speaker_of(self._log)
             )
         self._complaints.keep(seed.target, complaint)
-        lines = await self.look_up(self._lines.get(seed.target, ()))
+        lines = await self._look_up_all(self._lines.get(seed.target, ()), resolve)
         found = [
             each._replace(why=f"names {line.text}, which {each.why}")
             for line, each in lines.items()
@@ -319,6 +300,21 @@ class SeedAddresses:
         # A sign that there may be a peer counts more than a sign that there is none.
         first = max(found, key=lambda each: list(Absence).index(each.absence), default=_EMPTY)
         return Resolved((), complaint or first.why, first.absence)
+
+
+async def _side_by_side(
+    look_up: Callable[[T], Awaitable[Resolved]], subjects: Iterable[T]
+) -> dict[T, Resolved]:
+    """Return the result for each subject, in their order."""
+    found = dict.fromkeys(subjects, NO_SERVER)
+
+    async def look_up_one(subject: T) -> None:
+        found[subject] = await look_up(subject)
+
+    async with trio.open_nursery() as nursery:
+        for subject in found:
+            nursery.start_soon(look_up_one, subject)
+    return found
 
 
 def _with_port_hint(seed: Seed, resolved: Resolved) -> Resolved:

@@ -21,7 +21,7 @@ from gossamer.peers.model import (
     format_address,
 )
 from gossamer.peers.model.api import Condition, Front, Settings, Source, SourceLink
-from gossamer.peers.runtime.network import Network, SeedAddresses
+from gossamer.peers.runtime.network import JOIN_TIME, Network, SeedAddresses
 from gossamer.peers.runtime.settings import PeerConfig, Seed, SeedKind, WebServer, parse_seed
 from gossamer.peers.state.assembly import PeerState
 from gossamer.peers.state.history import ConvergenceHistory, CountPoint, EventLog, ServiceCounts
@@ -426,7 +426,7 @@ class Peer(Lookups, Actions, Broadcasting):
             await self._seeds.release(parsed)
 
     async def _join_parsed(self, seeds: Sequence[Seed]) -> list[Address]:
-        found = await self._seeds.look_up(seeds)
+        found = await self._seeds.look_up(seeds, JOIN_TIME)
         for seed, resolved in found.items():
             if not (resolved.addresses or resolved.is_optional):
                 # HTTP clients may name any file, and the reason can quote a line of it.

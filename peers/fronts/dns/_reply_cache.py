@@ -1,14 +1,16 @@
 """Encoded answers that many clients share.
 
 The same bytes follow each client's id and its question, whose letter case is kept. Each answer
-begins with another record, for clients that always use the first one.
+begins with a random record, for clients that always use the first one. Round robin would not do:
+all peers would begin with the same record, and the C library asks twice for a large answer.
 So records must be able to change places: names are compressed with pointers into the question only,
 never into other records.
 """
 
 import struct
 from collections.abc import Callable, Iterator, Sequence
-from itertools import accumulate, cycle
+from itertools import accumulate
+from random import Random
 from typing import NamedTuple
 
 import dns.rcode
@@ -26,8 +28,13 @@ RECURSION_OFFERED = 0x0080
 _TRUNCATED = 0x0200
 _RECURSION_WANTED = 0x0100
 
+# Not the shared generator, which a program may seed alike on all its hosts.
+_random = Random()
+_TURN_BITS = 30
+
 Source = tuple[Callable[[], object], object]
 """A function, and the object that it returns as long as a reply is right."""
+_Heads = tuple[tuple[bytes, bytes], tuple[bytes, bytes]]
 
 
 class DnsRecord(NamedTuple):
@@ -60,7 +67,7 @@ class DnsReply:
         """With `truncate`, an answer without room for all records is marked as truncated, and
         clients ask again by TCP.
 
-        With `rotate`, another record comes first each time.
+        With `rotate`, a random record comes first each time.
         `source` is what it was built from, if it depends on nothing else.
         """
         self.source = source
@@ -76,24 +83,28 @@ class DnsReply:
         """In bytes, without the question."""
         self._heads = self._make_heads(len(self._answers), len(self._additional))
         self._turns = list(self._starts(records)) if rotate else [(0, 0)]
-        self._turn = 0
 
     @property
     def orders(self) -> int:
         """How many orders of the records there are."""
         return len(self._turns)
 
-    def to_wire(self, query: DnsQuery, most: int) -> bytes:
-        """Return the answer to a client that accepts at most `most` bytes."""
+    def to_wire(self, query: DnsQuery, most: int, turn: int | None = None) -> bytes:
+        """Return the answer to a client that accepts at most `most` bytes.
+
+        `turn` selects the order of the records; by default it is random.
+        """
         if self.size + len(query.question) > most:
-            return self._truncated(query, most)
-        answers, additional = self._parts
-        self._turn = turn = (self._turn + 1) % len(self._turns)
-        first, address = self._turns[turn]
+            heads, (answers, additional), turns = self._truncated(query, most)
+        else:
+            heads, (answers, additional), turns = self._heads, self._parts, self._turns
+        if turn is None:
+            turn = _random.getrandbits(_TURN_BITS)
+        first, address = turns[turn % len(turns)]
         return b"".join(
             (
                 query.id,
-                self._heads[query.recursive][query.has_opt],
+                heads[query.recursive][query.has_opt],
                 query.question,
                 answers[first:],
                 answers[:first],
@@ -106,7 +117,10 @@ class DnsReply:
 
     # A client that never uses TCP must get the same records each time: HAProxy removes servers that
     # it does not find again.
-    def _truncated(self, query: DnsQuery, most: int) -> bytes:
+    def _truncated(
+        self, query: DnsQuery, most: int
+    ) -> tuple[_Heads, tuple[bytes, bytes], list[tuple[int, int]]]:
+        """Return `_heads`, `_parts` and `_turns` for the records that fit."""
         space = most - HEAD - len(query.question) - len(self._authority) - len(OPT)
         answers = _fitting(self._answers, space)
         additional = _fitting(self._additional, space - sum(map(len, answers)))
@@ -114,13 +128,9 @@ class DnsReply:
         # By TCP, the flag would make clients repeat the same query.
         flags = _TRUNCATED if lacks and self._truncate and most < MOST_BY_TCP else 0
         heads = self._make_heads(len(answers), len(additional), flags)
-        head = query.id + heads[query.recursive][query.has_opt] + query.question
-        opt = OPT if query.has_opt else b""
-        return head + b"".join((*answers, self._authority, *additional, opt))
+        return heads, (b"".join(answers), b"".join(additional)), self._turns[: len(answers) or 1]
 
-    def _make_heads(
-        self, answers: int, additional: int, flags: int = 0
-    ) -> tuple[tuple[bytes, bytes], tuple[bytes, bytes]]:
+    def _make_heads(self, answers: int, additional: int, flags: int = 0) -> _Heads:
         """Return flags and counts: without and with requested recursion, without and with OPT."""
         flags |= self._flags
         authority = bool(self._authority)
@@ -174,8 +184,8 @@ _BYTES = 16 * 1024
 class _Ready(NamedTuple):
     find: Callable[[], object]
     found: object
-    answers: Iterator[bytes]
-    """Without the id, and each time with another record first."""
+    answers: Sequence[bytes]
+    """Without the id, and each with another record first."""
 
 
 class ReadyAnswers:
@@ -189,17 +199,16 @@ class ReadyAnswers:
         ready = self._kept.get(data[2:])
         if ready is None or ready.find() is not ready.found:
             return None
-        return data[:2] + next(ready.answers)
+        answers = ready.answers
+        return data[:2] + answers[_random.getrandbits(_TURN_BITS) % len(answers)]
 
     def keep(self, data: bytes, query: DnsQuery, reply: DnsReply) -> None:
-        """Keep the answer to a query, if other clients are likely to send the same bytes.
-
-        It keeps the answer in all orders of its records, so `reply` continues with the same one.
-        """
+        """Keep the answer to a query, if other clients are likely to send the same bytes."""
         size = HEAD + len(query.question) + (len(OPT) if query.has_opt else 0)
         # Clients put a number of their own into their options, or into the case of the letters.
         is_usual = len(data) == size and query.question == query.key
         if reply.source is None or not is_usual or reply.size * reply.orders > _BYTES:
             return
-        answers = [reply.to_wire(query, query.payload)[2:] for _ in range(reply.orders)]
-        self._kept.keep(data[2:], _Ready(*reply.source, cycle(answers)))
+        answers = (reply.to_wire(query, query.payload, turn)[2:] for turn in range(reply.orders))
+        # A truncated answer has fewer orders, and each must be equally likely.
+        self._kept.keep(data[2:], _Ready(*reply.source, list(dict.fromkeys(answers))))

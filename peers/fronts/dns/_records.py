@@ -9,6 +9,7 @@ import dns.name
 import dns.rdatatype
 
 from gossamer.peers.inputs.ranking import (
+    ABSENT,
     HEALTHY,
     call_tier_of,
     keep_serving,
@@ -170,8 +171,8 @@ def services(
     """Yield an SRV record for each instance, with the address of its target.
 
     `domain` is the encoded name, and `pointer` is a pointer to it in the question.
-    Weights are multiplied by `scale`. For HAProxy 0 means "never", so weights are at least 1 if
-    all of the best offers have 0.
+    Weights are multiplied by `scale`. HAProxy ignores priorities, and takes weight 0 for "never".
+    So worse offers than the best get 0, and the best get 1 if all of them have 0.
     """
     if not any(offer.weight for offer in _best(offers)):
         offers = [offer._replace(weight=offer.weight or 1) for offer in offers]
@@ -179,14 +180,16 @@ def services(
     ranks = serving_ranks(offers)
     distinct_ranks = sorted(set(ranks))
     first = 1 if HEALTHY in map(call_tier_of, offers) else 2
-    for offer, rank in zip(offers, ranks, strict=True):
+    ranked = list(zip(offers, ranks, strict=True))
+    best = min((rank for offer, rank in ranked if offer.address), default=ABSENT)
+    for offer, rank in ranked:
         target, address = offer.name, b""
         if offer.address is not None:
             label = offer.address.packed.hex().encode()
             owner = bytes((len(label),)) + label + b"\x04addr"
             target = owner + domain
             address = of_address(owner + pointer, ttl, offer.address).wire
-        weight = min(offer.weight * scale, _WEIGHT_MOST)
+        weight = min(offer.weight * scale, _WEIGHT_MOST) if rank <= best else 0
         # Clients try the lowest number first; for nginx, weight 0 alone is a small share.
         priority = first + distinct_ranks.index(rank)
         data = struct.pack("!HHH", priority, weight, offer.port) + target

@@ -1,6 +1,9 @@
 """DNS answers, with the details that different clients rely on."""
 
+from collections import Counter
 from dataclasses import replace
+from random import Random
+from socket import inet_ntoa
 
 import dns.flags
 import dns.message
@@ -13,7 +16,7 @@ from virtual.resolvers import HOST, Resolver, open_resolver
 from virtual.whole_peers import Town, open_town, until
 
 from gossamer.peers import Peer, Registration
-from gossamer.peers.fronts.dns import DnsOffer
+from gossamer.peers.fronts.dns import DnsOffer, _reply_cache
 
 ORDERS = "orders.service.gossamer"
 
@@ -143,13 +146,51 @@ async def test_a_question_waits_for_the_address_of_a_new_host_name(
         assert await resolver.records(ORDERS) == ["10.1.0.7"]
 
 
-async def test_another_address_comes_first_each_time(resolver: Resolver, peer: Peer) -> None:
-    """The order rotates, since many clients use only the first record."""
-    shop(peer, 5)
-    for kind in ("A", "SRV"):
-        firsts = [str((await resolver.ask(ORDERS, kind)).answer[0][0]) for _ in range(10)]
-        assert sorted(firsts[:5]) == sorted(firsts[5:]) == sorted(set(firsts))
-        assert len(set(firsts)) == 5
+@pytest.fixture
+def seeded_order(monkeypatch):
+    monkeypatch.setattr(_reply_cache, "_random", Random(1))
+
+
+@pytest.mark.usefixtures("seeded_order")
+async def test_peers_name_different_instances_first(peer):
+    """Each peer is asked once after a change, as when the pools of all hosts reconnect."""
+    shop(peer, 6)
+    firsts = {str((await open_resolver(peer).ask(ORDERS)).answer[0][0]) for _ in range(12)}
+    assert len(firsts) > 3
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("seeded_order")
+@pytest.mark.parametrize("host", [HOST, None], ids=["UDP", "TCP"])
+@pytest.mark.parametrize(("kind", "count"), [("A", 6), ("A", 40), ("SRV", 4), ("SRV", 12)])
+async def test_each_record_comes_first_equally_often(peer, kind, count, host):
+    """Also if it is truncated, and for the C library, which uses only every second response."""
+    shop(peer, count)
+    resolver = open_resolver(peer, allowance=1 << 30)
+    records = await resolver.records(ORDERS, kind, host=host)
+    query = dns.message.make_query(ORDERS, kind).to_wire()
+    responses = Counter([await resolver.send(query, host) for _ in range(400 * len(records))][::2])
+    firsts = {}
+    for response, times in responses.items():
+        answer = dns.message.from_wire(response).answer[0]
+        assert sorted(map(str, answer)) == records
+        firsts[str(answer[0])] = times
+    assert sorted(firsts) == records
+    assert 150 < min(firsts.values()) <= max(firsts.values()) < 250
+
+
+@pytest.mark.parametrize("seed", range(12))
+async def test_srv_weights_select_the_instances_of_the_a_records(resolver, peer, seed):
+    """HAProxy ignores priorities, and calls each instance whose weight is above 0."""
+    rng = Random(seed)
+    for number in range(1, rng.randint(3, 7)):
+        address = f"10.1.0.{number}"
+        peer.register("orders", id=address, address=address, port=80, weight=rng.choice([0, 1, 5]))
+        if rng.random() < 0.4:
+            peer.mark_failing("orders", address)
+    services = (await resolver.ask(ORDERS, "SRV")).answer[0]
+    called = [bytes.fromhex(each.target[0].decode()) for each in services if each.weight]
+    assert sorted(map(inet_ntoa, called)) == await resolver.records(ORDERS)
 
 
 async def test_weights_are_told_in_256ths(resolver: Resolver, peer: Peer) -> None:

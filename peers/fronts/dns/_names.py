@@ -5,7 +5,7 @@ Below each domain (`gossamer` and `consul`), from the right:
     [TAG.]NAME.service[.ZONE]       the instances of a service; a tag may have dots
     _NAME._TAG[.service][.ZONE]     the same by RFC 2782; `_tcp` and `_udp` stand for no tag
     _PORT._tcp.NAME.service[.ZONE]  the same with a named port
-    NAME.query                      as `NAME.service`, for Consul's prepared queries
+    NAME.query, _NAME._tcp.query    as `NAME.service`, for Consul's prepared queries
     PEER.node[.ZONE]                a peer
     HEX.addr[.ZONE]                 the address itself: 0a000005 is 10.0.0.5
     ns                              this peer
@@ -149,6 +149,8 @@ def read_name(labels: Sequence[str]) -> Asked | None:
             return _BETWEEN
         case [*_, _, "dc"]:
             return read_name(labels[:-1])
+        case [name, protocol, "query"] if protocol in _PROTOCOLS:  # not a zone of that name
+            return _read_query((name, protocol), None)
         case [name, word] | [name, word, _] if name[:1] == word[:1] == "_":
             return _read("service", (name, word), labels[2] if len(labels) == 3 else None)
         case [word] | [word, _] if word[:1] == "_":
@@ -184,6 +186,10 @@ def _in_region(region: str, asked: Asked | None) -> Asked | None:
 def _read_query(labels: Sequence[str], zone: str | None) -> Asked | None:
     if not labels:
         return _BETWEEN if zone is None else AskedZone(zone)
+    if labels[-1] in _PROTOCOLS:
+        if len(labels) == 1 or not labels[0].startswith("_") or labels[0] == "_":
+            return _BETWEEN
+        labels = [labels[0][1:], *labels[1:-1]]
     return None if "/" in labels[-1] else AskedService(tuple(labels), zone, is_query=True)
 
 

@@ -63,6 +63,8 @@ async def test_a_name_may_have_a_region(autojump_clock: MockClock, world: Region
         "v3.orders.service.us.consul": "NXDOMAIN",
         "other.service.z1.consul": "NXDOMAIN",
         "orders.service.mars.consul": "SERVFAIL",
+        "_orders._tcp.query.consul": "1.9.1",
+        "_orders._tcp.query.us.consul": "2.9.1 2.9.2",
         "orders.query.mars.consul": "SERVFAIL",
         "us-1.node.us.consul": "2.9.1",
         "US-1.node.us.region.gossamer": "2.9.1",

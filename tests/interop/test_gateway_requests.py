@@ -9,7 +9,7 @@ import time
 from base64 import b64encode
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from http.client import HTTPResponse
 from typing import NamedTuple
@@ -18,7 +18,8 @@ from unittest.mock import ANY
 import httpx
 import pytest
 from real.needed import only_all
-from vendors.gateway_programs import DEPLOY, PROGRAMS, find_program
+from real.processes import eventually
+from vendors.gateway_programs import DEPLOY, LIMIT, PROGRAMS, find_program
 from vendors.gateway_shop import Shop
 from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, Request, TextMessage
@@ -50,6 +51,16 @@ SHORT_TIMEOUTS = (
     ("timeout server 30s", "timeout server 1s"),
     ("proxy_connect_timeout 1s;", "proxy_connect_timeout 1s; proxy_read_timeout 1s;"),
 )
+# Rules for one route of nginx, each where the files' comments put it.
+IN_THE_FIRST = "limit_req zone=few burst=4 nodelay; client_max_body_size 1k;"
+IN_THE_SECOND = """client_max_body_size 1k; add_header X-Route orders;
+    limit_except GET POST { deny all; } if ($arg_if) { add_header X-Route if; }"""
+ROUTE_RULES = (
+    ("upstream orders {", "limit_req_zone $remote_addr zone=few:1m rate=1r/m; upstream orders {"),
+    ("location / {", "location / {" + IN_THE_FIRST),
+    ("location @orders {", "location @orders {" + IN_THE_SECOND),
+)
+TWO_LOCATIONS = "nginx-resolve", "nginx-edge"
 
 
 def second_users_invoice(client, headers, service="orders", second_host="shop.test"):
@@ -151,6 +162,16 @@ def statuses_of_a_burst(client):
     return allowed, any(status(client, "/echo") == 429 for _ in range(400))
 
 
+def uploads(client, size):
+    """Return the statuses for a body with a length, and for a chunked one."""
+    bodies = bytes(size), iter([bytes(size)])
+    return [client.post("/upload", content=body).status_code for body in bodies]
+
+
+def route_header(client, path):
+    return client.get(path).raise_for_status().headers["X-Route"]
+
+
 class Row(NamedTuple):
     request: Callable
     expected: dict
@@ -246,6 +267,19 @@ TABLE = {
         lambda client: client.get("/echo").headers.get("X-Powered-By"), {ALL: "FastAPI", EDGE: None}
     ),
     "a burst": row(statuses_of_a_burst, {EDGE: ({200}, True)}),
+    "a route's rate limit": row(
+        lambda client: sum(status(client, "/echo") == 200 for _ in range(20)),
+        {TWO_LOCATIONS: 5},
+        ROUTE_RULES,
+    ),
+    "a route's body limit": row(uploads, {TWO_LOCATIONS: [413, 413]}, ROUTE_RULES, size=2000),
+    "a route's methods": row(
+        lambda client: [client.request(method, "/echo").status_code for method in ("POST", "PUT")],
+        {TWO_LOCATIONS: [200, 403]},
+        ROUTE_RULES,
+    ),
+    "a route's header": row(route_header, {TWO_LOCATIONS: "orders"}, ROUTE_RULES, path="/echo"),
+    "a header in an if": row(route_header, {TWO_LOCATIONS: "if"}, ROUTE_RULES, path="/echo?if=1"),
     "the app's page": row(mobile_page, {EDGE: ["/orders/latest", "/payments/open"]}, field="path"),
     "the app's user": row(mobile_page, {EDGE: ["shop", "shop"]}, field="x-user"),
     "the app's address": row(mobile_page, {EDGE: ["CLIENT", "CLIENT"]}, field="client"),
@@ -254,6 +288,17 @@ TABLE = {
         mobile_page, {("haproxy-edge",): ["mall", None]}, field="x-user", user="mall"
     ),
 }
+
+# Whether a gateway follows a change of the instances. Caddy takes no ports from DNS, and
+# agent.cfg lists its servers.
+CHANGES = [
+    pytest.param(Shop.one_marked, {ALL: True}, id="an instance is marked"),
+    pytest.param(
+        Shop.six_on_one_host,
+        {ALL: True, ("caddy", "haproxy-agent"): False},
+        id="six instances on one host",
+    ),
+]
 
 # Whether all POST requests succeed. With one DNS server down, Caddy's do only by chance.
 OUTAGES = [
@@ -301,6 +346,34 @@ def test_request(shop, kind, name):
     request, expected, edits = TABLE[name]
     with shop.client(kind, edits) as client:
         assert request(client) == by_kind(expected)[kind]
+
+
+def await_called(shop, kind, instances):
+    """Wait until a series of requests reaches all of these instances, and no other."""
+    called = set()
+
+    def is_reached():
+        called.clear()
+        # Each new client has its own rate limit. A reload of Caddy closes connections.
+        with shop.client(kind) as client, suppress(httpx.TransportError):
+            responses = (client.post("/echo") for _ in range(8 + 4 * len(instances)))
+            called.update(each.json()["instance"] if each.is_success else "" for each in responses)
+        return called == set(instances)
+
+    eventually(is_reached, LIMIT, pause=0.2, what=f"requests of {kind} at exactly {instances}")
+
+
+@pytest.mark.parametrize(("change", "follows"), CHANGES)
+def test_requests_go_to_the_whole_best_group(shop, change, follows):
+    """All gateways share a change, which saves time."""
+    kinds = [kind for kind in ALL if find_program(kind)]
+    for kind in kinds:
+        await_called(shop, kind, shop.instances)
+    with change(shop) as best:
+        for kind in kinds:
+            await_called(shop, kind, best if by_kind(follows)[kind] else shop.instances)
+    for kind in kinds:
+        await_called(shop, kind, shop.instances)
 
 
 def all_posts_succeed(client):

@@ -1,6 +1,6 @@
 """An ordinary application for gateways: FastAPI, and a form of Django.
 
-    python web_shop.py PORT ADDRESS...
+    python web_shop.py HOST:PORT...
 
 One process serves all addresses, so it counts a request's attempts at all instances.
 """
@@ -103,6 +103,7 @@ async def echo(request: Request):
         return Response(status_code=500)
     seen = {name: ", ".join(request.headers.getlist(name)) for name in request.headers}
     seen |= {"path": request.url.path, "client": request.client.host, "scheme": request.url.scheme}
+    seen["instance"] = "{}:{}".format(*request.scope["server"])
     return JSONResponse(seen, headers={"X-Powered-By": "FastAPI"})
 
 
@@ -112,7 +113,9 @@ async def app(scope, receive, send):
 
 
 if __name__ == "__main__":
-    port, *addresses = sys.argv[1:]
+    addresses = [address.split(":") for address in sys.argv[1:]]
     # A POST that meets the close of an idle connection would fail by chance.
     config = uvicorn.Config(app, lifespan="off", log_level="warning", timeout_keep_alive=3600)
-    uvicorn.Server(config).run([socket.create_server((host, int(port))) for host in addresses])
+    uvicorn.Server(config).run(
+        [socket.create_server((host, int(port))) for host, port in addresses]
+    )

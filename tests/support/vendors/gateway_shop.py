@@ -12,7 +12,8 @@ from real.processes import Peers, eventually
 from vendors.eureka_programs import CLIENTS, Program, ends
 from vendors.gateway_programs import DEPLOY, LIMIT, Site
 
-_INSTANCES = {"127.0.0.11": "orders", "127.0.0.12": "orders", "127.0.0.21": "payments"}
+_FIRST, _SECOND = "127.0.0.11", "127.0.0.12"
+_INSTANCES = {_FIRST: "orders", _SECOND: "orders", "127.0.0.21": "payments"}
 # The partner `mall` has the password of `shop`.
 _SECOND_PARTNER = {
     "userlist partners\n": "userlist partners\n    user mall insecure-password secret\n",
@@ -38,7 +39,12 @@ class Shop:
     def __init__(self, directory, stack):
         self._directory, self._stack = directory, stack
         self._port = free_port()
-        command = [sys.executable, str(CLIENTS / "web_shop.py"), str(self._port), *_INSTANCES]
+        self._spare_ports = [free_port() for _ in range(5)]
+        self.instances = [f"{host}:{self._port}" for host in (_FIRST, _SECOND)]
+        """Those of `orders`, as HOST:PORT."""
+        addresses = [f"{host}:{self._port}" for host in _INSTANCES]
+        addresses += [f"{_FIRST}:{port}" for port in self._spare_ports]
+        command = [sys.executable, str(CLIENTS / "web_shop.py"), *addresses]
         ends(stack, Program(directory, "shop", command))
         self._starter = Peers(directory, stack)
         self._owner = self._starter.start("owner")
@@ -60,6 +66,27 @@ class Shop:
         urls = [f"http://127.0.0.1:{port}/{service}/1" for service in ("orders", "payments")]
         eventually(lambda: all(map(_responds, urls)), LIMIT, what=f"a response of {kind}")
         return Client(port)
+
+    @contextmanager
+    def one_marked(self):
+        """Mark the first instance as failing; yield those that should get calls."""
+        path = f"/v1/services/orders/instances/{_FIRST}/failing"
+        assert self._owner.ask("PUT", path, {"expires": 3600})[0] == 200
+        try:
+            yield self.instances[1:]
+        finally:
+            self._owner.ask("DELETE", path)
+
+    @contextmanager
+    def six_on_one_host(self):
+        """Add five instances to the first host; yield those that should get calls."""
+        for port in self._spare_ports:
+            self._owner.register("orders", str(port), address=_FIRST, port=port, ttl=3600)
+        try:
+            yield self.instances + [f"{_FIRST}:{port}" for port in self._spare_ports]
+        finally:
+            for port in self._spare_ports:
+                self._owner.ask("DELETE", f"/v1/services/orders/instances/{port}")
 
     @contextmanager
     def peers_killed(self, numbers):

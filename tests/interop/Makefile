@@ -11,9 +11,9 @@ PACKAGES := default-jdk-headless maven nodejs npm prometheus bind9-dnsutils dnsm
 	haproxy podman runc netavark iptables catatonit busybox-static chromium-headless-shell \
 	redis-server lua5.1 lua-socket lua-cjson
 
-.PHONY: usual all tools helm kubelet javascript databases
+.PHONY: usual all tools helm kubelet javascript databases resolved
 
-usual: helm $(addprefix $(BUILD)/,.java .clients kubernetes docker consul-client envoy \
+usual: helm resolved $(addprefix $(BUILD)/,.java .clients kubernetes docker consul-client envoy \
 	nacos-python-0.1.17 nacos-python-3.2.0)
 
 all: usual $(BUILD)/coredns $(BUILD)/web-servers
@@ -115,6 +115,15 @@ $(BUILD)/docker:
 		(cd $@ && apt-get download -qq docker.io containerd tini \
 		&& for package in *.deb; do dpkg -x $$package . || exit 1; done && rm *.deb) || { rm -rf $@; exit 1; }; \
 	else echo "There is no apt-get, so only a dockerd on the PATH is tried."; fi
+
+resolved: $(BUILD)/systemd-resolved
+	@:
+
+# Unpacked, since an installation would replace the host's resolver.
+$(BUILD)/systemd-resolved:
+	@if command -v apt-get >/dev/null 2>&1; then echo "Unpacking systemd-resolved ..."; mkdir -p $@; \
+		(cd $@ && apt-get download -qq systemd-resolved && dpkg -x *.deb . && rm *.deb) || { rm -rf $@; exit 1; }; \
+	else echo "There is no apt-get, so nothing is tried with systemd-resolved."; fi
 
 helm: $(BUILD)/helm
 	@:

@@ -5,6 +5,7 @@ Programs use their host's resolver, so each test has a host with its own `/etc/r
 
 import json
 import re
+import signal
 import sys
 import time
 from collections.abc import Iterator
@@ -17,6 +18,7 @@ from manual import manual_page
 from real.lab import Host, NetworkLab, open_network_lab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces
+from real.needed import only_all
 from real.processes import eventually
 from vendors.eureka_programs import BUILD
 
@@ -27,6 +29,7 @@ PAGE = manual_page("dns.md").read_text()
 LIMIT = 60.0
 PORT = "8600"
 COREDNS = BUILD / "coredns"
+RESOLVED = BUILD / "systemd-resolved/lib/systemd/systemd-resolved"
 
 
 @pytest.fixture
@@ -162,6 +165,88 @@ def test_a_resolver_of_the_host_passes_questions_on(host: Host, name: str) -> No
         assert found(host, "dig", "+short", "v9.orders.service.gossamer") == []
 
 
+@only_all
+def test_unbound_recovers_with_the_peer(host):
+    """unbound stops asking a server once its timeout for it has doubled to two minutes."""
+    peer = host.peer("a", "--dns", f"127.0.0.1:{PORT}")
+    ask = partial(found, host, "dig", "+short", "+tries=1", "+time=1")
+    with resolver(host, "unbound"):
+        peer.kill()
+        deadline = time.monotonic() + 300
+        while time.monotonic() < deadline:
+            assert "10.1.0.1" not in ask(ORDERS)
+            time.sleep(0.2)
+        shop(host.peer("a", "--dns", f"127.0.0.1:{PORT}"), 1)
+        eventually(lambda: ask(ORDERS) == ["10.1.0.1"], 30, pause=0.2)
+
+
+# Private mounts keep both daemons away from the machine's own files. With a read-only /sys,
+# networkd does not wait for udev.
+SYSTEMD = """
+mount -t tmpfs none /run
+mount --bind "$0/systemd" /etc/systemd
+mount --bind "$0/passwd" /etc/passwd
+mount -o remount,bind,ro /sys
+mkdir /run/systemd
+/lib/systemd/systemd-networkd &
+"$1"
+"""
+
+
+@contextmanager
+def systemd_resolved(host, upstream):
+    """Run networkd and resolved with the manual's files, and a global server for other names."""
+    etc = host.directory / "systemd"
+    (etc / "network").mkdir(parents=True)
+    (etc / "resolved.conf").write_text(f"[Resolve]\nDNS={upstream}\nDomains=corp.example\n")
+    _, *files = re.split(r"(?m)^# /etc/systemd/(.*)$", documented("systemd-resolved"))
+    for name, text in zip(files[::2], files[1::2], strict=True):
+        (etc / name).write_text(text)
+    users = "root:x:0:0::/:", "systemd-network:x:901:901::/:", "systemd-resolve:x:902:902::/:"
+    (host.directory / "passwd").write_text("\n".join([*users, ""]))
+    host.set_servers("127.0.0.53")
+    isolated = "unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"
+    with host.start(*isolated, "sh", "-ec", SYSTEMD, str(host.directory), str(RESOLVED)) as process:
+        asks = ("dig", "+short", "+tries=1", "+time=1", "gossamer", "SOA")
+        eventually(lambda: process.poll() is not None or "ns." in host.run(*asks).stdout, LIMIT)
+        assert process.poll() is None, process.communicate()
+        yield
+
+
+@pytest.mark.skipif(not RESOLVED.exists(), reason="`make interop` unpacks systemd-resolved")
+def test_systemd_resolved_sends_the_peer_only_its_domains(lab, host):
+    """The host has a name server of its own and a search domain."""
+    peer = host.peer("a", "--dns", f"127.0.0.1:{PORT}")
+    lab.dns.set("wiki.corp.example", "10.9.0.1")
+    with systemd_resolved(host, host.interfaces[0].network.gateway):
+        lab.dns.asked.clear()
+        assert found(host, "dig", "+short", ORDERS) == []
+        shop(peer, 1, 2)
+        assert {"10.1.0.1", "10.1.0.2"} < set(found(host, "getent", "ahosts", ORDERS))
+        peer.ask("DELETE", "/v1/services/orders/instances/orders-1")
+        assert found(host, "dig", "+short", "orders.service.consul") == ["10.1.0.2"]
+        assert found(host, "dig", "+short", ORDERS) == ["10.1.0.2"]
+        assert not [name for name in lab.dns.asked if name.endswith(("gossamer", "consul"))]
+        assert found(host, "dig", "+short", "wiki.corp.example") == ["10.9.0.1"]
+        assert not peer.info().get("refused")
+        peer.signal(signal.SIGSTOP)
+        assert "status: NXDOMAIN" in host.run("dig", "+tries=1", "nothing.example").stdout
+
+
+@only_all
+def test_a_seed_resolves_although_the_first_name_server_is_silent(lab):
+    """With the C library's own timeout of 5 s, for a host name and for an SRV record."""
+    seed, silent, *hosts = lab.hosts(4)
+    first = seed.peer("first")
+    lab.dns.set("seed.example", seed.address)
+    lab.dns.set("mesh.example", "7940 seed.example")
+    lab.drop(target=silent)
+    for host, name in zip(hosts, ("seed.example", "srv:mesh.example"), strict=True):
+        host.set_servers(silent.address, host.interfaces[0].network.gateway, timeout=5)
+        host.peer(host.name, "--join", name, serves=False)
+    eventually(lambda: len(first.members("alive")) == 3, LIMIT)
+
+
 @pytest.mark.parametrize("name", ["unbound", "dnsmasq"])
 def test_a_host_name_that_only_one_host_knows(lab: NetworkLab, host: Host, name: str) -> None:
     """Other hosts get its address; for a loopback address, as on Debian, they get its peer's."""
@@ -183,7 +268,10 @@ def test_a_host_name_that_only_one_host_knows(lab: NetworkLab, host: Host, name:
         assert found(host, "dig", "+short", "db.service.gossamer", "CNAME") == []
 
 
-BY_ADDRESS = """
+PROMETHEUS = """
+scrape_configs:
+  - job_name: orders
+    dns_sd_configs: [{names: [_orders._tcp.service.gossamer], refresh_interval: 1s}]
   - job_name: a
     dns_sd_configs: [{names: [orders.service.gossamer], type: A, port: 9100, refresh_interval: 1s}]
 """
@@ -194,7 +282,7 @@ def test_prometheus_finds_targets(host: Host) -> None:
     peer = host.peer("a", "--dns", "127.0.0.1:53")
     shop(peer, 1, 2)
     config = host.directory / "prometheus.yml"
-    config.write_text(documented("Prometheus") + BY_ADDRESS)
+    config.write_text(PROMETHEUS)
     data = f"--storage.tsdb.path={host.directory / 'data'}"
 
     def targets(job: str) -> set[str]:
@@ -246,7 +334,7 @@ def test_node(host: Host) -> None:
     }
 
 
-GRPC = """
+GRPC = f"""
 import grpc
 from concurrent.futures import ThreadPoolExecutor
 
@@ -255,16 +343,17 @@ def serve(address):
         return address.encode()
     method = grpc.unary_unary_rpc_method_handler(answer)
     server = grpc.server(ThreadPoolExecutor(1))
-    server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler("who", {"is": method}),))
-    server.add_insecure_port(f"{address}:50051")
+    handler = grpc.method_handlers_generic_handler("who", {{"is": method}})
+    server.add_generic_rpc_handlers((handler,))
+    server.add_insecure_port(f"{{address}}:8080")
     server.start()
     return server
 
 servers = [serve(address) for address in ("127.0.0.2", "127.0.0.3")]
-options = [("grpc.lb_policy_name", "round_robin")]
-with grpc.insecure_channel("dns:///orders.service.gossamer:50051", options) as channel:
+{documented("gRPC")}
+with channel:
     ask = channel.unary_unary("/who/is")
-    print(*sorted({ask(b"", timeout=30, wait_for_ready=True).decode() for _ in range(100)}))
+    print(*sorted({{ask(b"", timeout=30, wait_for_ready=True).decode() for _ in range(100)}}))
 for server in servers:
     server.stop(None)
 """
@@ -274,5 +363,5 @@ def test_grpc(host: Host) -> None:
     """gRPC calls each instance in turn, at the port in its own target."""
     peer = host.peer("a", "--dns", "127.0.0.1:53")
     for number in (2, 3):
-        peer.register("orders", str(number), address=f"127.0.0.{number}", port=50051)
+        peer.register("orders", str(number), address=f"127.0.0.{number}", port=8080)
     assert host.run(sys.executable, "-c", GRPC).stdout.split() == ["127.0.0.2", "127.0.0.3"]

@@ -107,10 +107,10 @@ class Host:
         """Resolve names that `/etc/hosts` lacks with the server `lab.dns`."""
         self.set_servers(self.interfaces[0].network.gateway)
 
-    def set_servers(self, *addresses: str) -> None:
-        """Resolve names with these servers, with a timeout of one second each."""
+    def set_servers(self, *addresses: str, timeout: int = 1) -> None:
+        """Resolve names with these servers, and wait so many seconds for each."""
         servers = [f"nameserver {address}" for address in addresses]
-        self._write("resolv.conf", [*servers, "options timeout:1 attempts:1"])
+        self._write("resolv.conf", [*servers, f"options timeout:{timeout} attempts:1"])
 
     def _write(self, name: str, lines: list[str]) -> None:
         # Write in place, because running peers have this very file mounted as their /etc/NAME.

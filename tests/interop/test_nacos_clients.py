@@ -1,6 +1,7 @@
 """Programs that use Nacos get peers in its place, and one of the peers fails or stops."""
 
 import signal
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -8,7 +9,7 @@ from typing import Literal, get_args
 
 import pytest
 from real.needed import only_all
-from real.processes import Peers, RunningPeer, eventually, meanwhile
+from real.processes import Peers, RunningPeer, eventually, meanwhile, throughout
 from vendors.consul_programs import Client as ConsulClient, address, ask, dig
 from vendors.eureka_programs import Programs, ends
 from vendors.nacos_programs import (
@@ -25,7 +26,7 @@ from vendors.prometheus_program import Prometheus
 
 Failure = Literal["killed", "frozen", "stopped"]
 
-# Some clients need 20 s until they register at another peer. If their peer is frozen, one waits for
+# Some clients need 40 s until they register at another peer. If their peer is frozen, one waits for
 # an answer for 40 s, and may then ask the same peer again.
 LIMIT = 150.0
 SECRET = "a-token-of-shop-for-tests"
@@ -110,6 +111,38 @@ def test_clients_live_their_whole_life_with_peers(
     for each in clients:
         assert each.stop() == 0
     assert second.lookup("shop") == {"late"}
+
+
+@only_all
+def test_old_python_clients_stay_listed_while_they_move(peers, stack, tmp_path):
+    """The SDK registers again only at a tick of its timer of 30 s, so they start spread over it.
+
+    If it reconnects a second time, it closes the connection that has its instance.
+    """
+    servers = [f"127.0.0.1:{nacos_port()}" for _ in range(2)]
+    first = peers.start("first", "--nacos", servers[0])
+    clients = []
+    for count in range(1, 7):
+        clients.append(ends(stack, Client(tmp_path, "python-3.2.0", "shop", "shop.txt", servers)))
+        eventually(lambda count=count: len(first.lookup("shop")) == count, LIMIT)
+        time.sleep(5)
+    second = peers.start("second", "--nacos", servers[1], "--join", first.gossip)
+    everything, vanished = first.lookup("shop"), set()
+    eventually(lambda: second.lookup("shop") == everything, LIMIT)
+    throughout(lambda: second.lookup("shop") == everything, 30)
+
+    def have_moved():
+        listed = owners(second, "shop")
+        vanished.update(everything - listed.keys())
+        return listed == dict.fromkeys(everything, "second")
+
+    def moves(instance_id):
+        logs = tmp_path.glob(f"python-3.2.0-{instance_id.rpartition('-')[2]}/**/naming*.log")
+        return sum(log.read_text().count("abandon prev connection") for log in logs)
+
+    fail(first, "stopped")
+    eventually(have_moved, LIMIT, pause=0.1)
+    assert [each for each in vanished if moves(each) < 2] == []
 
 
 @only_all

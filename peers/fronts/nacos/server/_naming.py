@@ -78,7 +78,7 @@ class _Listed(NamedTuple):
     protect: float
     """The protect threshold."""
     time_ms: int
-    """`lastRefTime` of this state."""
+    """The lowest `lastRefTime` of this state."""
     has_marks: bool
     """Whether an instance is suspect, failing or unverified."""
 
@@ -150,10 +150,11 @@ class Naming:
         self._catalog = catalog
         self._protect = protect
         self._own = own or catalog
-        self._lives = EphemeralInstances(self._own, store, lost)
+        self._subscribers = Subscribers[str]()
+        self._lives = EphemeralInstances(self._own, store, lost, self._subscribers)
         self._register = store
         self._listed = BoundedMap[str, _Listed](_LISTS)
-        self._subscribers = Subscribers[str]()
+        self._latest_ms = 0
         # The namespaces with instances that send their beats to this peer.
         self._beaten = {""}
 
@@ -346,8 +347,8 @@ class Naming:
     ) -> dict[str, object]:
         """Return `serviceInfo` as gRPC has it; HTTP changes `name`.
 
-        `lastRefTime` is greater after each change than before it, at whichever peer, since clients
-        ignore a list with a lower one.
+        Clients ignore a list that is no later than their own, which may be from another peer. So
+        `lastRefTime` is the time of the response, as in Nacos, and each change raises it.
         """
         listed = self._list(service)
         wanted = {each.strip() for each in clusters.split(",")} - {""}
@@ -364,12 +365,17 @@ class Naming:
             "clusters": clusters,
             "cacheMillis": _CACHE_MILLIS,
             "hosts": hosts,
-            "lastRefTime": listed.time_ms,
+            "lastRefTime": max(listed.time_ms, self._now_ms()),
             "checksum": "",
             "allIps": False,
             "reachProtectionThreshold": is_protected,
             "valid": True,
         }
+
+    def _now_ms(self) -> int:
+        """Return a timestamp that does not fall when the clock is set back."""
+        self._latest_ms = max(self._latest_ms, round(self._own.condition().time * 1000))
+        return self._latest_ms
 
     def _show(self, instance: Instance) -> Mapping[str, Any]:
         try:
@@ -388,7 +394,7 @@ class Naming:
         protect = self._protect(service)
         if last is not None and (last.found.index, last.protect) == (found.index, protect):
             return last
-        time_ms = round(self._own.condition().time * 1000)
+        time_ms = self._now_ms() + 1  # later than a response in this millisecond
         if last is not None:
             time_ms = max(time_ms, last.time_ms + 1)
         # The registry has the same objects for unchanged instances.

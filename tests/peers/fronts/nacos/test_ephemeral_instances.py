@@ -1,8 +1,12 @@
 """Instances that live with a connection, as those of gRPC's clients do."""
 
+from contextlib import AsyncExitStack
+from itertools import permutations
+
 import pytest
 import trio
 from trio.testing import MockClock
+from vendors.nacos_grpc import hosts, serving
 from virtual.whole_peers import Town, all_see, until
 
 from gossamer.peers import Peer
@@ -16,9 +20,9 @@ ID = "web-10.0.0.9-80"
 
 def addresses(naming: Naming) -> list[str]:
     """Return the addresses that clients see."""
-    hosts = naming.show(WEB)["hosts"]
-    assert isinstance(hosts, list)
-    return [each["ip"] for each in hosts]
+    listed = naming.show(WEB)["hosts"]
+    assert isinstance(listed, list)
+    return [each["ip"] for each in listed]
 
 
 async def test_an_instance_ends_with_its_connection(peer: Peer, autojump_clock: MockClock) -> None:
@@ -81,15 +85,15 @@ async def test_an_instance_lives_as_long_as_its_connection(
         nursery.cancel_scope.cancel()
 
 
-async def test_the_instances_of_a_dead_peer_stay_for_half_a_minute(
+async def test_the_instances_of_a_dead_peer_stay_for_a_minute(
     town: Town, autojump_clock: MockClock
 ) -> None:
-    """Clients in Python need 21 seconds to register at another peer."""
+    """Clients in Python need up to 40 seconds to register at another peer."""
     dying, other = await town.start_many(2)
     Naming(dying).register(WEB, ONE, holder="c1")
     await until(lambda: all_see([other], "web", ID), 1)
     dying.crash()
-    await trio.sleep(25)
+    await trio.sleep(55)
     assert all_see([other], "web", ID)
     await until(lambda: all_see([other], "web"), 15)
 
@@ -159,7 +163,7 @@ async def test_a_peer_that_stops_leaves_the_instances_for_their_lease(
     naming.register(WEB, ONE, holder="c1")
     naming.abandon("c1")
     await leaving.leave()
-    await trio.sleep(15)
+    await trio.sleep(45)
     assert all_see([other], "web", ID)
     await until(lambda: all_see([other], "web"), 20)
 
@@ -186,3 +190,54 @@ async def test_an_end_in_a_cut_removes_nothing_that_was_registered_on_the_other_
     assert all_see([first], "web", ID)
     after.release("c1")
     await until(lambda: all_see([first, second], "web"), 1)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("age", [31, 35.9, 42])
+async def test_an_old_instance_outlives_its_peer_by_the_longest_move(town, age, autojump_clock):
+    """The peer may stop at any time between two renewals."""
+    leaving, other = await town.start_many(2)
+    naming = Naming(leaving)
+    naming.register(WEB, ONE, holder="c1")
+    with trio.move_on_after(age):
+        await naming.follow()
+    naming.abandon("c1")
+    await leaving.leave()
+    await trio.sleep(45)
+    assert addresses(Naming(other)) == ["10.0.0.9"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("order", list(permutations(range(3))), ids=str)
+async def test_a_shared_address_stays_until_its_last_connection_ends(town, order, autojump_clock):
+    """The workers of one server register at different peers; subscribers get no list without it."""
+    peers = await town.start_many(3)
+    async with AsyncExitStack() as stack:
+        connects = [await stack.enter_async_context(serving(peer)) for peer in peers]
+        workers, subscribers = ([connect() for connect in connects] for _ in range(2))
+        for client in workers + subscribers:
+            await client.connect()
+        for worker, subscriber in zip(workers, subscribers, strict=True):
+            await worker.register("web", "10.0.0.9")
+            await trio.sleep(0.5)
+            await subscriber.subscribe("web")
+        for number in order:
+            pushes = [push for each in subscribers for push in each.heard()]
+            assert all(hosts(push) == ["10.0.0.9"] for push in pushes)
+            assert all_see(peers, "web", ID)
+            workers[number].close()
+            await trio.sleep(2)
+        assert all_see(peers, "web")
+        assert [hosts(each.heard()[-1]) for each in subscribers] == [[]] * 3
+
+
+async def test_all_instances_of_a_large_batch_are_restored(peer, autojump_clock):
+    naming = Naming(peer)
+    naming.replace(WEB, [{**ONE, "port": port} for port in range(1, 121)], holder="c1")
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(naming.follow)
+        await trio.sleep(1)
+        for instance in peer.lookup("web"):
+            peer.deregister("web", instance.id)
+        await until(lambda: len(peer.lookup("web")) == 120, 0.5)
+        nursery.cancel_scope.cancel()

@@ -235,6 +235,7 @@ from ._reasons import (
     EFFECTS as EFFECTS,
     KEYS_ON_DISK as KEYS_ON_DISK,
     Effect as Effect,
+    awaits_keys as awaits_keys,
     effects_of as effects_of,
     has_effect as has_effect,
     is_starting as is_starting,

@@ -105,6 +105,15 @@ def without_effect(reasons: Iterable[Reason], effect: Effect) -> tuple[Reason, .
     return tuple([reason for reason in reasons if not effects_of([reason.code]) & effect])
 
 
+def awaits_keys(reasons: Iterable[Reason]) -> bool:
+    """Return whether clients that see no marks must get an error for a missing key.
+
+    They would take "missing" for a deletion. `catching-up` does not count: new seeds and busy
+    peers have it, and programs that read optional keys would fail.
+    """
+    return any(reason.code == KEYS_ON_DISK for reason in reasons)
+
+
 def has_effect(reasons: Iterable[Reason], effect: Effect) -> bool:
     """Return whether any of the reasons has an effect."""
     return any(EFFECTS.get(reason.code, Effect.NONE) & effect for reason in reasons)

@@ -19,12 +19,12 @@ import trio
 
 from gossamer.peers.fronts.consul.codec import flags_of, shown_key, stored_key, value_type
 from gossamer.peers.model import (
-    KEYS_ON_DISK,
     KV_BATCH,
     RULE_KEYS,
     TEXT_TYPE,
     Changed,
     KeyValue,
+    awaits_keys,
     names_drains,
     one_name,
 )
@@ -310,9 +310,7 @@ def _is_below(name: str, prefix: str) -> bool:
 
 
 def _missing(catalog: Catalog, headers: Headers) -> Response:
-    # Consul's clients see no marks, and would take a 404 for a deletion. `catching-up` does not
-    # count: new seeds and busy peers have it, and programs that read optional keys would fail.
-    if any(reason.code == KEYS_ON_DISK for reason in catalog.reasons_of(None)):
+    if awaits_keys(catalog.reasons_of(None)):
         raise HttpError(500, "No cluster leader: this peer has not received all keys yet")
     return Response(404, b"", b"text/plain; charset=utf-8", headers)
 

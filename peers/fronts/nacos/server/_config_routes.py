@@ -213,7 +213,7 @@ class ConfigurationRequests:
         """Return those that differ; raises 401 or 403 if the caller may not read one."""
         changed, pacer = [], Pacer()
         for each in known:
-            if self._settings.digest(*each.place) != each.md5:
+            if self._settings.differs(*each.place, each.md5):
                 changed.append(each)
             await pacer.step()
         return changed

@@ -1,6 +1,6 @@
 """Nacos' configurations, for HTTP and gRPC, in the key-value store of the mesh."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from hashlib import md5
 from typing import NamedTuple
 
@@ -12,7 +12,7 @@ from gossamer.peers.fronts.nacos.codec import (
     split_key,
     type_of,
 )
-from gossamer.peers.model import BadInput, Changed, KeyValue
+from gossamer.peers.model import BadInput, Changed, KeyValue, Reason, Unavailable, awaits_keys
 from gossamer.peers.model.api import BoundedMap, Expected, KeyValueAccess
 
 from ._change_callbacks import Subscribers
@@ -61,17 +61,41 @@ class ConfigRevision(NamedTuple):
 class ConfigStore:
     """The configurations of the mesh as clients of Nacos see them."""
 
-    def __init__(self, kv: KeyValueAccess, *, own: KeyValueAccess | None = None) -> None:
-        """`kv` checks the rights of the present caller; `own` is for work between requests."""
+    def __init__(
+        self,
+        kv: KeyValueAccess,
+        *,
+        own: KeyValueAccess | None = None,
+        reasons: Callable[[], Iterable[Reason]] = tuple,
+    ) -> None:
+        """`kv` checks the rights of the present caller; `own` is for work between requests.
+
+        `reasons` returns why the peer's responses are degraded.
+        """
+        self._reasons = reasons
         self._kv = kv
         self._own = own or kv
         self._digests = BoundedMap[str, str](_DIGESTS)
         self._subscribers = Subscribers[str]()
 
     def get(self, tenant: str, group: str, data_id: str) -> NacosConfig | None:
-        """Return a configuration; None if there is none."""
+        """Return a configuration; None if there is none, or `Unavailable` if it may still come."""
         found = self._kv.get(setting_key(tenant, group, data_id))
-        return None if found is None else read_setting(found)
+        if found is None:
+            self._check_complete()
+            return None
+        return read_setting(found)
+
+    def differs(self, tenant: str, group: str, data_id: str, known: object) -> bool:
+        """Whether a client with this md5 must fetch a configuration; raises as `get`."""
+        digest = self.digest(tenant, group, data_id)
+        if known and not digest:
+            self._check_complete()
+        return digest != known
+
+    def _check_complete(self) -> None:
+        if awaits_keys(self._reasons()):
+            raise Unavailable("this peer has not received all configurations yet; try again")
 
     def digest(self, tenant: str, group: str, data_id: str) -> str:
         """Return the md5 of a configuration; empty if there is none."""

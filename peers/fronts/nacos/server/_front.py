@@ -55,7 +55,8 @@ class NacosFront:
             store=lambda where, wanted: edits.register(where, clusters.checked(wanted)),
             lost=edits.keep_override,
         )
-        settings, nacos_access = ConfigStore(guarded_kv, own=kv), NacosAccess(access)
+        settings = ConfigStore(guarded_kv, own=kv, reasons=partial(catalog.reasons_of, None))
+        nacos_access = NacosAccess(access)
         self.mount = NacosMount(
             naming,
             settings,

@@ -255,7 +255,7 @@ class Requests:
             one = _Setting(client, right, self._settings, place)
             follow = partial(self._clients.settings.add, one)
             client.follow(key, one, partial(self._settings.subscribe, *place, follow))
-            if one.known != each.get("md5"):
+            if self._settings.differs(*place, each.get("md5")):
                 changed.append({name: each.get(name) for name in ("group", "dataId", "tenant")})
             await pacer.step()
         return {"changedConfigs": changed}

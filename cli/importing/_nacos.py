@@ -1,14 +1,14 @@
 """Follows the services of a Nacos cluster, by its HTTP interface.
 
-Version 3 has switched off many routes of version 2. So lists of everything are asked for at one
-path after the other, until the server has one.
+Version 3 has switched off many routes of version 2, and 3.2 has removed the others. So each request
+tries one path after the other, until the server has one.
 
 A token expires after hours. A request that is denied is repeated once, after a new login.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, TypeVar
 
@@ -31,11 +31,12 @@ WHOLE = {"pageNo": 1, "pageSize": 100_000}
 """One page of everything: an entry could move from one page to the other between two requests."""
 # Requests a second: the port of each stays taken for a minute.
 _FREQUENCY = 300
-# The statuses of a path that a server does not have, or has switched off.
-_ABSENT = frozenset({404, 410, 501})
+NO_PATH = frozenset({404, 410, 501})
+"""The statuses of a path that a server does not have, or has switched off."""
 
 T = TypeVar("T")
 Form = Mapping[str, str]
+Hosts = Sequence[Mapping[str, Any]]
 
 
 class NacosServers:
@@ -85,14 +86,7 @@ class NacosServers:
         api: Api,
     ) -> T:
         await self._check(api)
-        *earlier, last = (partial(self._call, api, path, form, read) for path in paths)
-        for call in earlier:
-            try:
-                return await call()
-            except ApiRefusal as error:
-                if error.status not in _ABSENT:
-                    raise
-        return await last()
+        return await _at_first_path(paths, lambda path: self._call(api, path, form, read))
 
     async def _check(self, api: Api) -> None:
         """Raise `ApiUnavailable` for a peer of this mesh, which must not copy itself."""
@@ -124,10 +118,14 @@ class NacosServers:
             return await read(stream)
 
     async def _log_in(self, api: Api, user: Form) -> None:
-        # Without the old token: Nacos would judge that, and not the password.
+        async def post(path: str) -> Json:
+            # Without the old token: Nacos would judge that, and not the password.
+            async with api.stream(f"/nacos/{path}", user) as stream:
+                found: Json = await stream.document()
+            return found
+
         try:
-            async with api.stream("/nacos/v1/auth/users/login", user) as stream:
-                found = await stream.document()
+            found = await _at_first_path(("v1/auth/users/login", "v3/auth/user/login"), post)
             self._token = {"Authorization": f"Bearer {found['accessToken']}"}
         except ApiRefusal as error:
             if error.status not in {*DENIED, 500}:  # some versions answer a wrong password with 500
@@ -137,12 +135,24 @@ class NacosServers:
             raise ApiUnavailable("its login response has no token") from None
 
 
+async def _at_first_path(paths: Iterable[str], call: Callable[[str], Awaitable[T]]) -> T:
+    """Return the result of a call at the first path that the server has."""
+    *earlier, last = paths
+    for path in earlier:
+        try:
+            return await call(path)
+        except ApiRefusal as error:
+            if error.status not in NO_PATH:
+                raise
+    return await call(last)
+
+
 async def _document_or_refusal(stream: ApiStream) -> Json | ApiRefusal:
-    """Return an answer, or a refusal that is about the name in the request and not the server."""
+    """Return an answer, or a refusal that is about the name or the path in the request."""
     try:
         found: Json = await stream.document()
     except ApiRefusal as error:
-        if error.status not in {400, 404}:
+        if error.status not in {400, *NO_PATH}:
             raise
         return error
     return found
@@ -162,6 +172,8 @@ class NacosRegistry:
         self._answered: str | None = None
         """The server that gave the last listing; None after a failure."""
         self._reads = 0
+        # Whether that server has only the paths of version 3.
+        self._lacks_version_1 = False
 
     @property
     def url(self) -> str:
@@ -186,6 +198,7 @@ class NacosRegistry:
     async def fetch(self) -> None:
         """Fetch the present state; raises `RegistryUnavailable`."""
         before, self._answered = self._answered, None
+        self._lacks_version_1 &= before == self.url
         try:
             found = await self._read_all()
         except (KeyError, TypeError, AttributeError):
@@ -197,19 +210,56 @@ class NacosRegistry:
     async def _read_all(self) -> list[ForeignEntry]:
         namespace = {"namespaceId": self._servers.namespace}
         names = await self._names(namespace)
-        await trio.sleep(len(names) / _FREQUENCY)
+        await trio.sleep(len(names) * (2 if self._lacks_version_1 else 1) / _FREQUENCY)
         lists = await ask_all([partial(self._read_service, name) for name in sorted(names)])
+        refusals = [hosts for _, hosts in lists if isinstance(hosts, ApiRefusal)]
+        if refusals and len(refusals) == len(lists):
+            raise RegistryUnavailable(f"{self.url} lists services, but no instances: {refusals[0]}")
+        found = [entry for each in lists for entry in self._read_entries(*each)]
         self._reads += 1
-        return [entry for each in lists for entry in each]
+        return found
 
-    async def _read_service(self, name: str) -> list[ForeignEntry]:
-        answer = await self._ask("instance/list", name)
-        if isinstance(answer, ApiRefusal):  # a name from before the server checked names
-            return [unreadable(registry_name(*split_name(name)), answer)]
-        service, hosts = registry_name(*split_name(answer["name"])), answer["hosts"]
+    async def _read_service(self, name: str) -> tuple[str, Hosts | ApiRefusal]:
+        """Return the name of a service as the server writes it, and its enabled hosts."""
+        if self._lacks_version_1:
+            return name, await self._read_clusters(name)
+        answer = await self._ask("v1/ns/instance/list", name)
+        if isinstance(answer, ApiRefusal):
+            if answer.status not in NO_PATH:
+                return name, answer
+            found = await self._read_clusters(name)
+            self._lacks_version_1 |= not isinstance(found, ApiRefusal)
+            return name, found
+        hosts = answer["hosts"]
         if answer.get("reachProtectionThreshold"):  # the list calls all of them healthy
             healthy = await self._read_healthy(name)
             hosts = [{**host, "healthy": _place(host) in healthy} for host in hosts]
+        return answer["name"], hosts
+
+    async def _read_clusters(self, name: str) -> Hosts | ApiRefusal:
+        """Return the enabled hosts of a service by the paths of version 3.
+
+        Without a cluster, 3.2.0 lists only `DEFAULT`. Only the list for operators has the true
+        health at a protect threshold, but it refuses a service or a cluster that has just ended.
+        """
+        group, service = split_name(name)
+        ask = partial(self._ask, name=service, groupName=group)
+        described = await ask("v3/admin/ns/service")
+        clusters = () if isinstance(described, ApiRefusal) else described["data"]["clusterMap"]
+        hosts = []
+        for cluster in clusters or [None]:
+            answer = await ask("v3/admin/ns/instance/list", clusterName=cluster)
+            if isinstance(answer, ApiRefusal):
+                answer = await ask("v3/client/ns/instance/list", clusterName=cluster)
+            if isinstance(answer, ApiRefusal):
+                return answer
+            hosts += [host for host in answer["data"] if host.get("enabled", True)]
+        return hosts
+
+    def _read_entries(self, name: str, hosts: Hosts | ApiRefusal) -> list[ForeignEntry]:
+        service = registry_name(*split_name(name))
+        if isinstance(hosts, ApiRefusal):  # a name from before the server checked names
+            return [unreadable(service, hosts)]
         found: dict[Key, ForeignEntry] = {}
         # Two clients may have registered the same address: a healthy one counts.
         for host in sorted(hosts, key=lambda host: (not host["healthy"], str(_place(host)))):
@@ -224,20 +274,22 @@ class NacosRegistry:
 
     async def _read_healthy(self, name: str) -> set[tuple[object, ...]]:
         """Return the places of the healthy hosts of a service whose threshold is reached."""
-        answer = await self._ask("instance/list", name, healthyOnly="true")
+        answer = await self._ask("v1/ns/instance/list", name, healthyOnly="true")
         if isinstance(answer, ApiRefusal):
             raise RegistryUnavailable(f"{self.url}: {answer}")
         places = set(map(_place, answer["hosts"]))
         if answer.get("reachProtectionThreshold"):  # version 2.0 protects this list too
             for ip, port, cluster in list(places):
-                host = await self._ask("instance", name, ip=ip, port=port, clusterName=cluster)
+                host = await self._ask(
+                    "v1/ns/instance", name, ip=ip, port=port, clusterName=cluster
+                )
                 if isinstance(host, ApiRefusal) or not host["healthy"]:
                     places.remove((ip, port, cluster))
         return places
 
     async def _ask(self, path: str, name: str, **query: object) -> Json | ApiRefusal:
         whole = query_of({"serviceName": name, "namespaceId": self._servers.namespace, **query})
-        return await self._servers.ask(f"v1/ns/{path}{whole}", read=_document_or_refusal)
+        return await self._servers.ask(path + whole, read=_document_or_refusal)
 
     async def _names(self, namespace: Mapping[str, str | None]) -> set[str]:
         """Return the names of all services, with their groups."""
@@ -250,8 +302,15 @@ class NacosRegistry:
         found = set()
         for group in self._groups:
             query = query_of({**WHOLE, "groupName": group, **namespace})
-            answer = await self._servers.ask(f"v1/ns/service/list{query}")
-            found |= {full_name(group, name) for name in answer["doms"]}
+            similar = query_of({**WHOLE, "groupNameParam": group, **namespace})
+            paths = (f"v1/ns/service/list{query}", f"v3/admin/ns/service/list{similar}")
+            answer = await self._servers.ask(*paths)
+            if "data" in answer:  # it has all groups whose names contain this one
+                listed = answer["data"]["pageItems"]
+                names = [each["name"] for each in listed if each["groupName"] == group]
+            else:
+                names = answer["doms"]
+            found |= {full_name(group, name) for name in names}
         return found
 
     def _read_entry(self, service: str, host: Mapping[str, Any]) -> ForeignEntry:

@@ -2,10 +2,13 @@
 
 The server reports changes of those that have been read. The others are asked for in each round,
 but not listened to: the server could refuse the whole request for one odd name.
+From version 3.2 on there are no listeners over HTTP, so the digests in the list are compared.
 """
 
 from __future__ import annotations
 
+import json
+from collections.abc import Mapping
 from functools import partial
 from hashlib import md5
 from urllib.parse import unquote
@@ -14,11 +17,11 @@ from gossamer.cli.common.failures import UserError
 from gossamer.peers.fronts.nacos.codec import PUBLIC, SETTINGS, content_type_of, setting_key
 from gossamer.peers.inputs import Json, query_of
 from gossamer.peers.model import BadInput
-from gossamer.peers.runtime.sources import ApiRefusal, ApiStream
+from gossamer.peers.runtime.sources import ApiRefusal, ApiStream, ApiUnavailable
 
 from ._eureka import RegistryUnavailable
 from ._key_copies import ForeignValue, KeyCopies
-from ._nacos import WHOLE, NacosServers
+from ._nacos import NO_PATH, WHOLE, NacosServers
 from ._polling import DENIED, ask_all
 
 _WORD, _LINE = "\x02", "\x01"
@@ -26,10 +29,14 @@ _WORD, _LINE = "\x02", "\x01"
 _LISTENED = 3000
 # Statuses that are about the server or the login, and not about one configuration.
 _OF_SERVER = DENIED | {409, 429, 502, 503, 504}
+# The code in a response of version 3, whose status is 200.
+_NOT_FOUND = 20004
 _ABSENT = "Nacos lists it, but has no text for it"
 
 Place = tuple[str, str]
 """The data id and the group of a configuration."""
+Digests = Mapping[Place, str | None]
+"""The md5 of each configuration, if the server lists it."""
 
 
 class NacosKeys:
@@ -49,8 +56,9 @@ class NacosKeys:
         If there is no change, it waits for one for up to 30 s.
         Raises `RegistryUnavailable` and `NoPeer`.
         """
-        unread = await self._list() - self._values.keys()
-        changed = set() if unread - self._unread.keys() else await self._await_changes()
+        listed = await self._list()
+        unread = listed.keys() - self._values.keys()
+        changed = set() if unread - self._unread.keys() else await self._await_changes(listed)
         self._unread = {place: why for place, why in self._unread.items() if place in unread}
         for place in sorted(unread | changed):
             found = self._check(place) or await self._read(place)
@@ -61,6 +69,9 @@ class NacosKeys:
                 self._values.pop(place, None)
                 if place in unread or found != _ABSENT:  # else it has just been deleted
                     self._unread[place] = found
+        refusals = [why for place, why in self._unread.items() if not self._check(place)]
+        if refusals and not self._values:
+            raise RegistryUnavailable(f"{self._servers.url} gives no configuration: {refusals[0]}")
         both: dict[Place, ForeignValue | str] = {**self._values, **self._unread}
         keys = {
             f"{SETTINGS}{self._tenant or PUBLIC}/{group}/{data_id}": each
@@ -88,7 +99,7 @@ class NacosKeys:
             return str(error)
         return None
 
-    async def _list(self) -> set[Place]:
+    async def _list(self) -> Digests:
         """Return all configurations."""
         later = {**WHOLE, "dataId": "", "groupName": "", "namespaceId": self._tenant}
         earlier = {**WHOLE, "dataId": "", "group": "", "tenant": self._tenant, "search": "accurate"}
@@ -97,37 +108,80 @@ class NacosKeys:
         )
         try:
             listed = answer.get("data", answer)["pageItems"]
-            return {(each["dataId"], each.get("groupName") or each["group"]) for each in listed}
+            return {
+                (each["dataId"], each.get("groupName") or each["group"]): each.get("md5")
+                for each in listed
+            }
         except (KeyError, TypeError, AttributeError):
             raise RegistryUnavailable(f"{self._servers.url} lists no configurations") from None
 
-    async def _await_changes(self) -> set[Place]:
+    async def _await_changes(self, listed: Digests) -> set[Place]:
         """Return the changed configurations as soon as there is one, or nothing after a while."""
         tenant = [self._tenant] if self._tenant else []
-        known = [
-            _WORD.join([*place, md5(value.data, usedforsecurity=False).hexdigest(), *tenant])
+        digests = {
+            place: md5(value.data, usedforsecurity=False).hexdigest()
             for place, value in self._values.items()
-        ]
+        }
+        known = [_WORD.join([*place, digest, *tenant]) for place, digest in digests.items()]
         parts = [known[first : first + _LISTENED] for first in range(0, len(known), _LISTENED)]
         forms = [{"Listening-Configs": "".join(each + _LINE for each in part)} for part in parts]
-        listen = partial(self._servers.ask, "v1/cs/configs/listener", read=ApiStream.data)
+        listen = partial(self._servers.ask, "v1/cs/configs/listener", read=_read_changes)
         answers = await ask_all([partial(listen, form=each) for each in forms], until_first=True)
-        text = unquote(b"".join(each.strip() for each in answers).decode(errors="replace"))
+        if None in answers:
+            return {place for place, digest in digests.items() if listed.get(place) != digest}
+        text = unquote(b"".join(each.strip() for each in answers if each).decode(errors="replace"))
         named = {tuple(line.split(_WORD)[:2]) for line in text.split(_LINE)}
         return {place for place in self._values if place in named}
 
     async def _read(self, place: Place) -> ForeignValue | str:
         """Return the text of a configuration, or why the server does not give it."""
         data_id, group = place
-        query = {"dataId": data_id, "group": group, "tenant": self._tenant}
+        query = query_of({"dataId": data_id, "group": group, "tenant": self._tenant})
+        found = await self._servers.ask(f"v1/cs/configs{query}", read=_read_text)
+        if _may_lack_path(found):
+            query = query_of({"dataId": data_id, "groupName": group, "namespaceId": self._tenant})
+            later = await self._servers.ask(f"v3/client/cs/config{query}", read=_read_described)
+            found = found if _may_lack_path(later) else later
+        if isinstance(found, ApiRefusal):
+            return _ABSENT if found.status == 404 else f"Nacos lists it, but {found}"
+        return found or _ABSENT
 
-        async def read(stream: ApiStream) -> ForeignValue | str:
-            try:
-                data = await stream.data()
-            except ApiRefusal as error:
-                if error.status in _OF_SERVER:
-                    raise
-                return _ABSENT if error.status == 404 else f"Nacos lists it, but {error}"
-            return ForeignValue(data, content_type_of(stream.header("Config-Type")))
 
-        return await self._servers.ask(f"v1/cs/configs{query_of(query)}", read=read)
+def _may_lack_path(found: object) -> bool:
+    return isinstance(found, ApiRefusal) and found.status in NO_PATH
+
+
+async def _read_changes(stream: ApiStream) -> bytes | None:
+    """Return the response to a listener; None if the server has no listeners."""
+    try:
+        return await stream.data()
+    except ApiRefusal as error:
+        if error.status not in NO_PATH:
+            raise
+        return None
+
+
+async def _read_text(stream: ApiStream) -> ForeignValue | ApiRefusal | None:
+    """Return a configuration, or a refusal that is not about the whole server."""
+    try:
+        data = await stream.data()
+    except ApiRefusal as error:
+        if error.status in _OF_SERVER:
+            raise
+        return error
+    return ForeignValue(data, content_type_of(stream.header("Config-Type")))
+
+
+async def _read_described(stream: ApiStream) -> ForeignValue | ApiRefusal | None:
+    """As `_read_text`, for version 3; None if the configuration does not exist."""
+    found = await _read_text(stream)
+    if not isinstance(found, ForeignValue):
+        return found
+    try:
+        answer = json.loads(found.data)
+        if answer["code"] == _NOT_FOUND:
+            return None
+        content, kind = answer["data"]["content"], answer["data"].get("contentType")
+        return ForeignValue(content.encode(), content_type_of(kind or ""))
+    except (ValueError, KeyError, TypeError, AttributeError):
+        raise ApiUnavailable("its response has no configuration") from None

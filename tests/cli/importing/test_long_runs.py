@@ -9,6 +9,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 import trio
 from trio.testing import MockClock
+from vendors.nacos_3_2 import nacos_3_2
 from vendors.old_registry import ANSWERS
 from vendors.recorded_nacos import TOKEN, recorded_nacos
 
@@ -183,6 +184,69 @@ async def test_an_odd_configuration_is_named_once_and_stops_no_other(
         assert await keys.copy() == 1
         assert mesh.values() == {"nacos/public/g/good": text.encode()}
     assert mesh.told("refused") == [f"nacos/public/g/{name}"]
+
+
+@pytest.fixture(params=[404, 410, 501])
+def without_version_1(request):
+    """Yield a Nacos 3.2 with this status for a missing path, and a client of it."""
+    with nacos_3_2(request.param) as (server, address):
+        user = {"username": "nacos", "password": "secret12"}
+        yield server, NacosServers([f"nacos://{address}"], Credentials(), user, "")
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize("groups", [[], ["shop"]])
+async def test_version_3_2_gives_all_clusters_with_their_true_health(without_version_1, groups):
+    server, servers = without_version_1
+    server.add("shop", "web", "10.0.0.1")
+    server.add("shop", "web", "10.0.0.2", clusterName="east")
+    server.add("shop", "web", "10.0.0.3", healthy=False)
+    server.add("shop", "web", "10.0.0.4", enabled=False)
+    server.add("workshop", "web", "10.0.0.5")
+    server.services["shop", "empty"] = []
+    registry = NacosRegistry(servers, groups)
+
+    async def statuses():
+        await registry.fetch()
+        return {each.document["ip"]: each.status for each in registry.listing.entries.values()}
+
+    others = {} if groups else {"10.0.0.5": "UP"}
+    assert await statuses() == {"10.0.0.1": "UP", "10.0.0.2": "UP", "10.0.0.3": "DOWN", **others}
+    server.services["shop", "web"].clear()
+    server.asked.clear()
+    assert await statuses() == others
+    assert "v1/ns/instance/list" not in server.asked
+
+
+@pytest.mark.sockets
+async def test_version_3_2_is_polled_for_changed_configurations(mesh, without_version_1):
+    server, servers = without_version_1
+    keys = NacosKeys(servers, mesh.copies())
+    for texts, reads in [
+        ({"a": "x: ä", "b": "1"}, 2),
+        ({"a": "x: ä", "b": "1"}, 0),
+        ({"a": "x: 2", "b": "1"}, 1),
+        ({"a": "x: 2"}, 1),
+    ]:
+        server.texts = {("g", name): text for name, text in texts.items()}
+        server.asked.clear()
+        assert await keys.copy() == len(texts)
+        assert mesh.values() == {f"nacos/public/g/{x}": text.encode() for x, text in texts.items()}
+        assert server.asked.count("v3/client/cs/config") == reads
+    assert "yaml" in mesh.keys["nacos/public/g/a"].content_type
+
+
+@pytest.mark.sockets
+async def test_a_server_that_gives_only_names_is_no_success(mesh, without_version_1):
+    server, servers = without_version_1
+    server.add("shop", "web", "10.0.0.1")
+    server.texts["g", "a"] = "1"
+    server.removed = {"v3/admin/ns/instance/list", "v3/client/ns/instance/list"}
+    server.removed.add("v3/client/cs/config")
+    with pytest.raises(RegistryUnavailable, match="lists services, but no instances"):
+        await NacosRegistry(servers, []).fetch_all()
+    with pytest.raises(RegistryUnavailable, match="gives no configuration"):
+        await NacosKeys(servers, mesh.copies()).copy()
 
 
 # Eureka

@@ -142,7 +142,7 @@ async def test_clients_are_sent_elsewhere_when_the_peer_stops(
         await client.connect()
         await client.register("web", "10.0.0.9")
     assert [each.type for each in client.heard()] == ["ConnectResetRequest"]
-    await trio.sleep(20)
+    await trio.sleep(50)
     assert peer.lookup("web")
     await until(lambda: not peer.lookup("web"), 15)
 

@@ -213,7 +213,9 @@ class NacosRegistry:
         await trio.sleep(len(names) * (2 if self._lacks_version_1 else 1) / _FREQUENCY)
         lists = await ask_all([partial(self._read_service, name) for name in sorted(names)])
         refusals = [hosts for _, hosts in lists if isinstance(hosts, ApiRefusal)]
-        if refusals and len(refusals) == len(lists):
+        # Later on, a service with an odd name may well be the last one left.
+        blames_server = not self._reads or any(each.status in NO_PATH for each in refusals)
+        if refusals and len(refusals) == len(lists) and blames_server:
             raise RegistryUnavailable(f"{self.url} lists services, but no instances: {refusals[0]}")
         found = [entry for each in lists for entry in self._read_entries(*each)]
         self._reads += 1

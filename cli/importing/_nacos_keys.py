@@ -49,6 +49,7 @@ class NacosKeys:
         self._values: dict[Place, ForeignValue] = {}
         self._unread: dict[Place, str] = {}
         """Why each other listed configuration has no value."""
+        self._has_read = False
 
     async def copy(self) -> int:
         """Copy all changes since the last call; return how many configurations the mesh has.
@@ -63,14 +64,14 @@ class NacosKeys:
         for place in sorted(unread | changed):
             found = self._check(place) or await self._read(place)
             if isinstance(found, ForeignValue):
-                self._values[place] = found
+                self._values[place], self._has_read = found, True
                 self._unread.pop(place, None)
             else:
                 self._values.pop(place, None)
                 if place in unread or found != _ABSENT:  # else it has just been deleted
                     self._unread[place] = found
         refusals = [why for place, why in self._unread.items() if not self._check(place)]
-        if refusals and not self._values:
+        if refusals and not self._has_read:
             raise RegistryUnavailable(f"{self._servers.url} gives no configuration: {refusals[0]}")
         both: dict[Place, ForeignValue | str] = {**self._values, **self._unread}
         keys = {

@@ -186,6 +186,24 @@ async def test_an_odd_configuration_is_named_once_and_stops_no_other(
     assert mesh.told("refused") == [f"nacos/public/g/{name}"]
 
 
+@pytest.mark.sockets
+async def test_an_odd_service_that_is_left_hides_no_end_of_the_others():
+    names = ["a b", "pt"]
+
+    def answer(target, *_):
+        if "service/list" in target:
+            return 200, {"doms": names}
+        return ILLEGAL if "a+b" in target else None
+
+    with recorded_nacos("2.5.1 at a threshold", first=answer) as old:
+        servers = NacosServers([f"nacos://{old}"], Credentials(), None, "")
+        registry = NacosRegistry(servers, ["DEFAULT_GROUP"])
+        await registry.fetch_all()
+        names.remove("pt")
+        await registry.fetch()
+    assert len(registry.listing.take_changes().ended) == 2
+
+
 @pytest.fixture(params=[404, 410, 501])
 def without_version_1(request):
     """Yield a Nacos 3.2 with this status for a missing path, and a client of it."""

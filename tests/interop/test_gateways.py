@@ -6,6 +6,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import get_args
 
+import httpx
 import jinja2
 import pytest
 from real.namespaces import unavailable
@@ -109,6 +110,18 @@ def test_instances_of_weight_0_serve_when_there_are_no_others(site: Site, kind: 
     site.open_gateway(kind)
     load = Load(site.port)
     eventually(load.works, LIMIT, pause=0.1, what=f"an answer of {kind}")
+
+
+@only_all
+@pytest.mark.parametrize(("kind", "status"), [("nginx-resolve", 200), ("haproxy-dns", 503)])
+def test_a_marked_instance_while_the_best_group_is_dead_unnoticed(site, kind, status):
+    """nginx falls back to the next priority, although its weight is 0. HAProxy has no such rule."""
+    site.peers[1].ask("PUT", f"/v1/services/orders/instances/{ONE}/failing", {"expires": 600})
+    site.open_gateway(kind)
+    load = Load(site.port)
+    eventually(lambda: load.works() and {load.ask() for _ in range(8)} == {TWO}, LIMIT, pause=0.1)
+    site.kill(TWO)
+    assert httpx.get(f"http://127.0.0.1:{site.port}", timeout=LIMIT).status_code == status
 
 
 @pytest.mark.skipif(unavailable() is not None, reason=str(unavailable()))

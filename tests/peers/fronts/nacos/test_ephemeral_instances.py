@@ -7,7 +7,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 from vendors.nacos_grpc import hosts, serving
-from virtual.whole_peers import Town, all_see, until
+from virtual.whole_peers import Town, all_see, open_town, until
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.nacos.server import Naming, Service
@@ -241,3 +241,23 @@ async def test_all_instances_of_a_large_batch_are_restored(peer, autojump_clock)
             peer.deregister("web", instance.id)
         await until(lambda: len(peer.lookup("web")) == 120, 0.5)
         nursery.cancel_scope.cancel()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(2))
+async def test_a_restored_instance_stays_drained(seed, autojump_clock):
+    async with open_town(seed) as town:
+        peers = await town.start_many(2)
+        async with serving(peers[0]) as first, serving(peers[1]) as second:
+            workers = [first(), second()]
+            for worker in workers:
+                await worker.connect()
+                await worker.register("web", "10.0.0.9")
+                await trio.sleep(0.5)
+            peers[1].set_status("web", ID, "OUT_OF_SERVICE")
+            await trio.sleep(1)
+            workers[1].close()
+            for _ in range(130):
+                await trio.sleep(0.1)
+                assert all_see(peers, "web")
+            assert peers[1].find("web", ID).status == "OUT_OF_SERVICE"

@@ -11,6 +11,8 @@ from gossamer.peers.runtime.network import SeedAddresses
 from gossamer.peers.runtime.settings import parse_seed
 from gossamer.simulations import MemoryNetwork
 
+pytestmark = pytest.mark.long
+
 FORMS = ["seed", "srv:mesh", "file:seed", "file:srv:mesh", "file:hangs seed", "srv:partly"]
 
 

@@ -179,6 +179,7 @@ async def test_each_record_comes_first_equally_often(peer, kind, count, host):
     assert 150 < min(firsts.values()) <= max(firsts.values()) < 250
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(12))
 async def test_srv_weights_select_the_instances_of_the_a_records(resolver, peer, seed):
     """HAProxy ignores priorities, and calls each instance whose weight is above 0."""

@@ -2,7 +2,8 @@
 
 A call must exist before it has a real channel. So it begins at the *entry*: a channel without
 addresses, whose last interceptor diverts it. Thus grpcio makes the call objects, tracers see each
-call once, and an interceptor that retries gets the current instances.
+call once, and an interceptor that retries gets the current instances. `grpc_streams.py` corrects
+what grpcio does differently in such calls.
 
 grpcio binds a channel to an event loop, so each loop has its own entry and pool.
 """
@@ -11,6 +12,7 @@ grpcio binds a channel to an event loop, so each loop has its own entry and pool
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
 from typing import Any, NoReturn, Self
@@ -33,6 +35,7 @@ from .grpc_pool import (
     Wait,
     stub_factory,
 )
+from .grpc_streams import StreamStreamCall, StreamUnaryCall, UnaryStreamCall
 from .grpc_targets import Resolver
 
 _Divert = Callable[[aio.ClientCallDetails, Any], Awaitable[Any]]
@@ -72,6 +75,14 @@ def _start_diverted(divert: _Divert, start: Callable[..., Any], *args: Any, **kw
 async def _fail(failure: NotSent, *_: object) -> NoReturn:
     details = failure.details
     raise aio.AioRpcError(failure.code, aio.Metadata(), aio.Metadata(), details, details)
+
+
+def _serialize_now(method: Method, request: Any) -> tuple[Method, Any]:
+    """Serialize a single request when a plain channel would; the caller may then change it."""
+    if method.kind.startswith("unary") and method.serializer is not None:
+        with suppress(Exception):  # grpcio tries again, and handles the error
+            return method._replace(serializer=None), method.serializer(request)
+    return method, request
 
 
 class _AsyncReal(RealChannel):
@@ -114,6 +125,7 @@ class _LoopChannel:
 
     async def _send(self, method: Method, details: aio.ClientCallDetails, request: Any) -> Any:
         wait = Wait(details.timeout)
+        method, request = _serialize_now(method, request)
         try:
             while (lease := self.pool.lease(details.wait_for_ready, wait)) is None:
                 await asyncio.sleep(wait.next_pause())
@@ -152,21 +164,38 @@ class _Callable:
         self._owner = owner
         self._method = method
 
-    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+    def _start(self, *args: Any, **kwargs: Any) -> Any:
         return self._owner._in_this_loop().start(self._method, *args, **kwargs)
 
 
+class _StreamRequest(_Callable):
+    _call_class: type[StreamUnaryCall | StreamStreamCall]
+
+    def __call__(self, request_iterator: Any = None, *args: Any, **kwargs: Any) -> Any:
+        def start(requests: Any) -> Any:
+            return self._start(requests, *args, **kwargs)
+
+        if request_iterator is None:
+            return self._call_class.for_writing(start)
+        return self._call_class(start(request_iterator))
+
+
 # As in `grpc_sync.py`, libraries recognize streams by these base classes.
-class _UnaryUnary(_Callable, aio.UnaryUnaryMultiCallable): ...  # type: ignore[type-arg]
+class _UnaryUnary(_Callable, aio.UnaryUnaryMultiCallable):  # type: ignore[type-arg]
+    __call__ = _Callable._start
 
 
-class _UnaryStream(_Callable, aio.UnaryStreamMultiCallable): ...  # type: ignore[type-arg]
+class _UnaryStream(_Callable, aio.UnaryStreamMultiCallable):  # type: ignore[type-arg]
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        return UnaryStreamCall(self._start(*args, **kwargs))
 
 
-class _StreamUnary(_Callable, aio.StreamUnaryMultiCallable): ...  # type: ignore[type-arg]
+class _StreamUnary(_StreamRequest, aio.StreamUnaryMultiCallable):  # type: ignore[type-arg]
+    _call_class = StreamUnaryCall
 
 
-class _StreamStream(_Callable, aio.StreamStreamMultiCallable): ...  # type: ignore[type-arg]
+class _StreamStream(_StreamRequest, aio.StreamStreamMultiCallable):  # type: ignore[type-arg]
+    _call_class = StreamStreamCall
 
 
 class AsyncChannel(aio.Channel):

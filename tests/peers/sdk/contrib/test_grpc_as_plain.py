@@ -22,6 +22,8 @@ from gossamer.contrib.grpc import async_channel, channel
 pytestmark = [pytest.mark.extras, pytest.mark.sockets]
 
 PROGRAMS = []
+UPLOADS = "stream_unary", "stream_stream"
+DOWNLOADS = "unary_stream", "stream_stream"
 
 
 def program(apis=("sync", "aio"), kinds=KINDS):
@@ -79,6 +81,13 @@ class World:
             # grpcio cancels a call whose deadline passes while it closes the stream of requests.
             return getattr(self.stub, self.kind)(timeout=timeout, **arguments)
         return self.start(f"hold {timeout}", timeout=timeout, **arguments)
+
+    def start_writing(self, **arguments):
+        return getattr(self.stub, self.kind)(timeout=LIMIT, **arguments)
+
+    def use_mutable_messages(self):
+        method = getattr(self.channel, self.kind)(f"/test.Echo/{self.kind}", bytes, bytes.decode)
+        setattr(self.stub, self.kind, method)
 
     async def response(self, call):
         return await response_of(call, self.kind)
@@ -163,6 +172,137 @@ async def reads_and_writes(world):
         assert await call.read() == f"a:{text}"
     await call.done_writing()
     assert await call.read() is aio.EOF
+
+
+def reusing(message, text):
+    """Yield the same message for each letter."""
+    for letter in text:
+        message[:] = letter.encode()
+        yield message
+
+
+@program(["aio"], UPLOADS)
+async def writes_of_a_reused_message(world):
+    world.open()
+    world.use_mutable_messages()
+    asyncio.get_running_loop().call_later(0.02, world.serve)  # the first call waits for it
+    for reused in bytearray(1), bytearray(1), memoryview(bytearray(1)):  # a view has no copy
+        call = world.start_writing(wait_for_ready=True)
+        for message in reusing(reused, "01234567"):
+            await call.write(message)
+        reused[:] = b"x"
+        await call.done_writing()
+        assert (await world.response(call)).replace("a:", "") == "01234567"
+
+
+@program(["aio"], UPLOADS)
+async def a_message_changes_during_its_write(world):
+    world.connect()
+    world.use_mutable_messages()
+    call, message = world.start_writing(), bytearray(b"0")
+    await call.write(message)
+    asyncio.get_running_loop().call_soon(message.extend, b"x")
+    await call.write(message)
+    await call.done_writing()
+    assert await world.response(call) == "a:0a:0"
+
+
+@program(kinds=UPLOADS)
+async def an_iterator_that_reuses_its_message(world):
+    async def asynchronous(messages):
+        for message in messages:
+            yield message
+
+    world.connect()
+    world.use_mutable_messages()
+    method = getattr(world.stub, world.kind)
+    for wrap in [iter, asynchronous] if world.is_async else [iter]:
+        messages = wrap(reusing(bytearray(1), "01234567"))
+        call = getattr(method, "future", method)(messages, timeout=LIMIT)
+        assert (await world.response(call)).replace("a:", "") == "01234567"
+
+
+@program(kinds=["unary_unary", "unary_stream"])
+async def a_request_changes_after_its_call_has_started(world):
+    world.connect()
+    world.use_mutable_messages()
+    calls = []
+    for message in reusing(bytearray(1), "012"):
+        calls.append(world.start(message, wait_for_ready=True))
+        await asyncio.sleep(0)
+    assert [await world.response(call) for call in calls] == ["a:0", "a:1", "a:2"]
+
+
+@program(["aio"], UPLOADS)
+async def an_interceptor_sees_each_write(world):
+    async def intercept(continuation, details, requests):
+        return await continuation(details, (request.upper() async for request in requests))
+
+    world.connect(interceptors=[world.interceptor(intercept)])
+    call = world.start_writing()
+    await call.write("tea")
+    await call.done_writing()
+    assert await world.response(call) == "a:TEA"
+
+
+@program(["aio"], UPLOADS)
+async def a_write_after_the_last(world):
+    world.connect()
+    call, ended = world.start_writing(), []
+    call.add_done_callback(ended.append)
+    assert isinstance(call, world.grpc_class("Call"))
+    await call.write("x")
+    closing = asyncio.create_task(call.done_writing())
+    with pytest.raises(asyncio.InvalidStateError):
+        await asyncio.create_task(call.write("y"))
+    await closing
+    await call.done_writing()
+    assert await world.response(call) == "a:x"
+    await until(lambda: ended == [call])
+
+
+@program(["aio"], UPLOADS)
+async def a_write_to_a_server_that_has_stopped(world):
+    world.serve()
+    await asyncio.to_thread(world.server.stop)
+    world.open()
+    call = world.start_writing()
+    with pytest.raises((aio.AioRpcError, asyncio.InvalidStateError)):
+        await call.write("x")
+    assert await call.code() is StatusCode.UNAVAILABLE
+
+
+@program(["aio"], UPLOADS)
+async def a_write_after_a_cancelled_one(world):
+    world.connect()
+    call = world.start_writing()
+    await call.write("hold")
+    with pytest.raises(TimeoutError):  # noqa: PT012 - flow control decides which write blocks
+        for _ in range(100):
+            await asyncio.wait_for(call.write("x" * 1_000_000), 0.05)
+    assert call.cancelled()
+    with pytest.raises(asyncio.InvalidStateError):
+        await call.write("y")
+
+
+@program(["aio"], DOWNLOADS)
+async def a_read_after_a_failure(world):
+    world.connect()
+    for first_read in lambda call: call.read(), world.response:
+        call = world.start("fail NOT_FOUND")
+        for read in first_read, type(call).read, type(call).read:
+            with pytest.raises(aio.AioRpcError, match="NOT_FOUND"):
+                await read(call)
+
+
+@program(["aio"], DOWNLOADS)
+async def a_read_after_a_cancelled_one(world):
+    world.connect()
+    call = await world.held_call()
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(call.read(), 0.01)
+    with pytest.raises(asyncio.CancelledError):
+        await call.read()
 
 
 @program()
@@ -467,3 +607,14 @@ def test_async_calls_differ_as_intercepted_ones_do(run):
         assert await call.code() is StatusCode.UNAVAILABLE
 
     run(program, "aio", "stream_stream")
+
+
+@pytest.mark.parametrize("kind", UPLOADS)
+def test_tasks_may_write_at_once_unlike_on_a_plain_channel(run, kind):
+    async def program(world):
+        world.connect()
+        call = world.start_writing()
+        await asyncio.gather(*map(call.write, "012"), call.done_writing())
+        assert await world.response(call) == "a:0a:1a:2"
+
+    run(program, "aio", kind)

@@ -78,6 +78,21 @@ def test_light():
     assert "gossamer_mesh" in run(tmp_path, suite, "--fixtures")
 
 
+@pytest.mark.parametrize("mode", ["rewrite", "plain"])
+def test_only_the_assertions_of_the_suite_are_rewritten(tmp_path, mode):
+    # pytest does this for an installed wheel, but not for an editable install.
+    (tmp_path / "conftest.py").write_text(
+        'import pytest\npytest.register_assert_rewrite("gossamer.gossip")'
+    )
+    suite = f"""
+def test_rewritten():
+    import gossamer.gossip
+    assert "@pytest_ar" not in vars(gossamer.gossip)
+    assert ("@pytest_ar" in globals()) == {mode == "rewrite"}
+"""
+    assert "1 passed" in run(tmp_path, suite, f"--assert={mode}")
+
+
 SHIPPED = """
 import threading
 

@@ -2,9 +2,12 @@
 
 import asyncio
 import gc
+import subprocess
+import sys
 import threading
 from collections import Counter
 from contextlib import ExitStack, closing
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -15,6 +18,7 @@ import grpc
 from real.forking import run_program
 from real.grpc_services import LIMIT, Stub, grpc_services
 from real.needed import outside_ci
+from real.ports import free_port
 from real.processes import eventually
 
 from gossamer.contrib.grpc import async_channel, channel
@@ -54,6 +58,27 @@ def test_a_channel_works_on_both_sides_of_a_fork(servers, before, monkeypatch):
         monkeypatch.setenv("GRPC_ENABLE_FORK_SUPPORT", "1")
     run(servers, "forks", before)
     assert servers[1].requests == ["child"] * 4
+
+
+EXITS = [
+    *product(["sync"], ["deadline", "error", "interrupt", "readiness"], ["nobody", "finalizer"]),
+    *product(["sync", "aio"], ["deadline", "error", "interrupt"], ["caller"]),
+    *product(["aio"], ["deadline", "error", "interrupt"], ["nobody"]),
+]
+EXITS_IN_CI = ("sync", "deadline", "nobody"), ("sync", "deadline", "finalizer")
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    ("api", "end", "closer"),
+    [pytest.param(*case, marks=() if case in EXITS_IN_CI else outside_ci) for case in EXITS],
+)
+def test_a_process_exits_while_its_channel_connects(api, end, closer):
+    script = PROGRAMS.with_name("grpc_exits.py")
+    command = [sys.executable, "-P", script, api, end, closer, str(free_port())]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT, check=False)
+    assert (result.stdout, result.returncode) == ("the wait has ended", int(end == "error"))
+    assert end == "error" or "Traceback" not in result.stderr
 
 
 def test_open_loops_may_take_turns(peer, register, servers):

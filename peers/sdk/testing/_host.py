@@ -1,6 +1,7 @@
 """A host of a test mesh, as the HTTP clients and web helpers on it see it."""
 
 import re
+from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Any
@@ -9,6 +10,7 @@ import trio
 
 from gossamer.peers.model import BadInput, GossamerError, Instance
 from gossamer.peers.model.failing import COUNT_INTERVAL, FailingRule
+from gossamer.peers.runtime.peer import Peer
 from gossamer.peers.sdk.contrib.handles import GivenPeer
 from gossamer.peers.sdk.contrib.listeners import is_reachable
 from gossamer.peers.sdk.contrib.listing import Listing
@@ -67,15 +69,29 @@ class ProgramHost:
     """The `SimulatedHost` of a `MemoryHost`. Its loopback addresses are the real ones."""
 
     def __init__(
-        self, host: MemoryHost, network: MemoryNetwork, loop: MeshLoop, real: RealAddresses
+        self,
+        host: MemoryHost,
+        network: MemoryNetwork,
+        loop: MeshLoop,
+        real: RealAddresses,
+        wall: Callable[[], float],
     ) -> None:
         self.loop = loop
         self.memory = host
+        self.wall = wall
+        """The mesh's wall clock, for the peers here."""
+        self.peers: dict[Peer, trio.lowlevel.TrioToken] = {}
+        """The peers here, each with its loop; some may have stopped."""
         self.listings: list[SimulatedListing] = []
         """Those of the web helpers that run here."""
         self._network, self._real = network, real
         # Instances may have addresses that no host of the mesh has.
         self._instance_addresses: set[str] = set()
+
+    def add_peer(self, peer: Peer) -> None:
+        """Note a peer that starts here; call it in that peer's loop."""
+        running = {other: token for other, token in self.peers.items() if other.is_running}
+        self.peers = {**running, peer: trio.lowlevel.current_trio_token()}
 
     def make_listing(self, *args: Any) -> "SimulatedListing":
         """Return the listing for a web helper, with the arguments of `Listing`."""

@@ -14,6 +14,7 @@ from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.sdk.embedding import WaitTimeout
 from gossamer.simulations import MemoryHost, MemoryNetwork, host_address
 
+from ._agreement import PeerView, agree, view_in
 from ._applications import AsgiLoop
 from ._host import ProgramHost, RealAddresses
 from ._loop import MeshLoop
@@ -71,7 +72,8 @@ class MemoryMesh:
         self._wall = wall
         self._settings = settings
         self._places: list[_Slot] = []
-        self._spare = 0
+        # The results of `host`.
+        self._program_hosts: list[ProgramHost] = []
         self._loop = loop or MeshLoop(nursery)
         self._cuts: list[list[set[int]]] = []
         self._real = RealAddresses()
@@ -164,18 +166,25 @@ class MemoryMesh:
     def cut(self, *groups: Iterable[int]) -> None:
         """Partition the network between groups of peers; a single group loses all others.
 
-        Peers in no group still reach all groups. Partitions add up until you call `heal`.
+        "All others" includes the hosts from `host`. With several groups, these hosts and the peers
+        in no group still reach all groups. Partitions add up until you call `heal`.
         """
         if not all(isinstance(group, Iterable) for group in groups):
             raise BadInput("groups", "a group is a list of indexes, as in cut([0], [1, 2])")
         sides = [{self._number(peer) for peer in group} for group in groups]
+        programs: set[str] = set()
         if len(sides) == 1:
             sides.append(set(range(len(self.peers))) - sides[0])
-        if len(sides) < 2 or not all(sides):
+            programs = {host.memory.ip for host in self._program_hosts}
+            programs -= {place.ip for place in self._places}
+        hosts = [[self._places[each].ip for each in side] for side in sides]
+        if programs:
+            hosts[1] += sorted(programs)
+        if len(hosts) < 2 or not all(hosts):
             raise BadInput("groups", "a partition needs two sides: give groups such as [0, 1]")
         if len(set().union(*sides)) < sum(map(len, sides)):
             raise BadInput("groups", "a peer is in two groups: name each peer once")
-        self.network.cut(*([self._places[each].ip for each in side] for side in sides))
+        self.network.cut(*hosts)
         self._cuts.append(sides)
 
     def heal(self) -> None:
@@ -186,12 +195,13 @@ class MemoryMesh:
     async def agreed(self) -> None:
         """Return when all running peers list each other as alive, and show the same records.
 
+        That includes a program's own peer on a `host`, unless it has failed to join.
         Raises `WaitTimeout` after a minute, for example during a partition.
         """
         await trio.lowlevel.checkpoint()
         ends_at = trio.current_time() + _AGREED_WITHIN
         # There is no event for a state of all peers, so compare them.
-        while not self._agree():
+        while not agree(self.peers, await self._program_views()):
             if trio.current_time() > ends_at:
                 raise WaitTimeout(
                     f"the peers have not converged after {_AGREED_WITHIN:g} s: heal the network,"
@@ -212,15 +222,16 @@ class MemoryMesh:
         """Return a host without a peer, for a peer that the tested program starts itself.
 
         Pass the host as `network` to `open_peer`, `run_in_thread` and the like, and `seeds` as
-        `join`.
+        `join`. That peer then uses the mesh's clock.
         """
-        self._spare += 1
-        return self._host(ip or host_address(PEERS_LIMIT + self._spare)[0]).memory
+        host = self._host(ip or host_address(PEERS_LIMIT + len(self._program_hosts) + 1)[0])
+        self._program_hosts.append(host)
+        return host.memory
 
     def _host(self, ip: str) -> ProgramHost:
         host = self.network.host(ip)
         if host.programs is None:
-            host.programs = ProgramHost(host, self.network, self._loop, self._real)
+            host.programs = ProgramHost(host, self.network, self._loop, self._real, self._wall)
         return cast(ProgramHost, host.programs)
 
     async def _serve(
@@ -260,20 +271,10 @@ class MemoryMesh:
             peer.abort()
             place.process.stop()
 
-    def _agree(self) -> bool:
-        running = [peer for peer in self.peers if peer.is_running]
-        names = {peer.name for peer in running}
-        for peer in running:
-            alive = {each.name for each in peer.members() if each.status == "alive"}
-            if alive != names:
-                return False
-        reports = [peer.info() for peer in running]
-        # The digests are equal as soon as the records have arrived, before lookups show them.
-        if any(each.counters["unread_records"] for each in reports):
-            return False
-        return len(reports) <= 1 or (
-            all(each.joined for each in reports) and len({each.root for each in reports}) == 1
-        )
+    async def _program_views(self) -> list[PeerView]:
+        peers = [each for host in self._program_hosts for each in host.peers.items()]
+        views = [await view_in(token, peer) for peer, token in peers if peer not in self.peers]
+        return [view for view in views if view is not None]
 
     def _number(self, peer: int) -> int:
         try:

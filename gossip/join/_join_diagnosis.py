@@ -35,6 +35,7 @@ _TRIED_AT_ONCE = 4
 _IN_REASON = 3
 _IN_LINE = 16
 _UNTRIED = "was not tried yet"
+_ASKED = "has not responded yet"
 _AWAITED = "responds, but has not sent its registry yet"
 _NOBODY = "it has found no other peer"
 _STAY_APART = ", or keep two projects apart with PeerConfig.local(cluster=...)"
@@ -285,8 +286,7 @@ class JoinDiagnosis(Component):
 
     def _remedy(self, address: Address, why: str) -> str:
         cause = self._causes.get(address)
-        is_silent = why == SILENCE and (cause is not None or address in self._pinged)
-        if is_silent or cause == "unreachable":
+        if (why == SILENCE and self._had_time(address)) or cause == "unreachable":
             return f"check the address, and open port {address[1]} for TCP and UDP"
         if cause == REFUSAL:
             seeds = (seed for seed in self._seeds.given.values() if address in seed.addresses)
@@ -314,7 +314,13 @@ class JoinDiagnosis(Component):
             unknown = _UNTRIED if exchange is None else _AWAITED if exchange.answered else SILENCE
             yield seed, address, why or unknown
 
+    def _had_time(self, address: Address | None) -> bool:
+        """Return whether a seed's silence means something: the first attempt is not just new."""
+        return address in self._causes or address in self._pinged
+
     def _describe(self, address: Address | None, why: str) -> str:
+        if why == SILENCE and not self._had_time(address):
+            return _ASKED
         if why != SILENCE or address not in self._pinged:
             return why
         return f"{why}, but responds over UDP" if self._pinged[address] else f"{why} or UDP"

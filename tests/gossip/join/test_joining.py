@@ -279,6 +279,16 @@ def test_each_failure_has_its_words(reason: str, said: str) -> None:
     assert _after(Bench(), reason) == said
 
 
+def test_a_seed_is_blamed_only_when_it_has_had_time_to_respond() -> None:
+    bench = Bench()
+    bench.core.join(SEEDS[:1], bench.now)
+    for seconds, said in (0.5, "has not responded yet"), (2, "does not respond over TCP or UDP"):
+        bench.run(seconds)
+        [reason] = bench.core.reasons
+        assert f"seed 10.1.1.1:1 {said}" in reason.text
+        assert ("open port" in reason.text) == said.startswith("does not")
+
+
 def test_a_seed_that_answers_datagrams_alone_is_told_apart() -> None:
     """Otherwise a firewall that drops TCP would look like a host that is down."""
     bench = Bench()

@@ -6,13 +6,14 @@ import time
 from pathlib import Path
 
 import click
+from click.core import ParameterSource
 
 from gossamer.cli.common.click_classes import Command, CommandGroup
 from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.completion import suggest_files, suggest_key_ids
 from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.options import json_option, peer_options
-from gossamer.cli.common.output import Column, Row, note, print_json, say, show
+from gossamer.cli.common.output import Column, Row, note, print_json, say, show, terminal
 from gossamer.cli.common.suggestions import suggest
 from gossamer.peers.inputs import Json, routes
 
@@ -68,6 +69,10 @@ def keygen(file: str, key_id: int, plain: bool, as_json: bool) -> None:
         print_json({"file": file, "id": key_id, "fingerprint": fingerprint, "plain": plain})
         return
     say(f"Wrote key {key_id} ({fingerprint}) to {file}; copy it to all that need it.")
+    is_named = click.get_current_context().get_parameter_source("file") != ParameterSource.DEFAULT
+    if not is_named and not terminal():  # as in `gossamer keygen > mesh.key`
+        command = suggest("keygen", "FILE")
+        note(f"The key is in {file}, and not on stdout; '{command}' writes one to another file.")
 
 
 @click.group(cls=CommandGroup, short_help="List and rotate the gossip encryption keys.")

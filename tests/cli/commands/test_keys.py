@@ -68,6 +68,14 @@ def listed(peer: RunningPeer) -> dict[str, tuple[str, str, str]]:
     return {row[0]: (row[2], row[3], row[4]) for row in rows}
 
 
+def test_a_redirected_keygen_says_where_the_key_is(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    made = gossamer("keygen")
+    assert made.out.startswith("Wrote key 1 ")
+    assert made.err.startswith("The key is in gossamer.key, and not on stdout")
+    assert gossamer("keygen", "mesh.key").err == ""
+
+
 def test_keygen_writes_a_key_for_its_owner_alone(tmp_path: Path) -> None:
     """The file has mode 0600 and the requested id and state; the output shows the fingerprint."""
     path = tmp_path / "mesh.key"

@@ -20,6 +20,7 @@ from gossamer.cli.common.failures import NegativeAnswer
 from gossamer.cli.common.missing_service import explaining
 from gossamer.cli.common.options import (
     SECONDS,
+    incomplete_instance,
     instance_argument,
     namespace_option,
     not_empty,
@@ -100,10 +101,24 @@ def _suggest_statuses(_ctx: click.Context, _param: click.Parameter, incomplete: 
     return [status for status in STATUSES if status.startswith(incomplete.upper())]
 
 
+class _ReportedStatus(click.Argument):
+    """In `report ID UP`, the service is missing, and not the status."""
+
+    def process_value(self, ctx: click.Context, value: Any) -> Any:
+        try:
+            return super().process_value(ctx, value)
+        except click.MissingParameter:
+            if str(ctx.params.get("id")).upper() in (*STATUSES, "PASSING", "WARNING", "CRITICAL"):
+                raise incomplete_instance() from None
+            raise
+
+
 @click.command(cls=Command, short_help="Report an instance's own status.")
 @service_argument
 @instance_argument
-@click.argument("status", metavar="|".join(STATUSES), shell_complete=_suggest_statuses)
+@click.argument(
+    "status", cls=_ReportedStatus, metavar="|".join(STATUSES), shell_complete=_suggest_statuses
+)
 @click.option(
     "--check",
     metavar="NAME",
@@ -182,8 +197,7 @@ def status(
         command = suggest("status", "SERVICE", service, id)
         raise click.UsageError(f"Name the service first: '{command}'.")
     if not service or not id:
-        command = suggest("lookup", "SERVICE", all=True)
-        raise click.UsageError(f"Give a service and the id of an instance; '{command}' lists them.")
+        raise incomplete_instance()
     if not clear and status is None:
         if reason is not None or expires is not None:
             raise click.UsageError(f"--reason and --expires need a status: {', '.join(STATUSES)}.")

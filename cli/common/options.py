@@ -13,6 +13,7 @@ from gossamer.peers.inputs import read_duration, read_server, routes
 from .client import ACCESS, DEFAULT_HTTP, PeerAt, read_peer
 from .completion import suggest_files, suggest_instances, suggest_services
 from .failures import UserError
+from .suggestions import suggest
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
@@ -252,8 +253,26 @@ def several_peers(why: str) -> Callable[[Function], Function]:
 peers_options = several_peers("Repeat it for failover.")
 
 
+def incomplete_instance() -> click.UsageError:
+    """Return the error for a command that lacks the service or the id of its instance."""
+    command = suggest("lookup", "SERVICE", all=True)
+    return click.UsageError(f"Give a service and the id of an instance; '{command}' lists them.")
+
+
+class _InstanceId(click.Argument):
+    """A single word may be either argument, but click would always miss the second one."""
+
+    def process_value(self, ctx: click.Context, value: Any) -> Any:
+        try:
+            return super().process_value(ctx, value)
+        except click.MissingParameter:
+            raise incomplete_instance() from None
+
+
 service_argument = click.argument("service", callback=_not_empty, shell_complete=suggest_services)
-instance_argument = click.argument("id", callback=_not_empty, shell_complete=suggest_instances)
+instance_argument = click.argument(
+    "id", cls=_InstanceId, callback=_not_empty, shell_complete=suggest_instances
+)
 
 
 # Fields of `--check "http=/health interval=10s"` that are not strings. The peer checks the values.

@@ -136,6 +136,8 @@ OTHER_WORDS = {
     "prune": "forget",
     "backup": "snapshot",
     "keyring": "keys",
+    "sweep": "simulate sweep",
+    "find-outages": "simulate find-outages",
 }
 # Commands of other tools for which Gossamer has another way.
 OTHER_WAYS = {

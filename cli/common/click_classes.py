@@ -10,7 +10,7 @@ from typing import Any
 import click
 from click.core import iter_params_for_processing
 
-from gossamer.peers.inputs import at_home, nearest
+from gossamer.peers.inputs import at_home, nearest, our_names
 
 # Placeholders that stand for a path of the file system.
 _PATHS = {"FILE", "[FILE]", "FILE|plain", "DIR", "PATH"}
@@ -49,6 +49,9 @@ class Command(click.Command):
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
+            if meant := self._options_for(error.option_name):
+                # Newer versions of click would filter them by spelling in a new error.
+                error.possibilities = meant  # type: ignore[misc]
             if ctx.ignore_unknown_options or not error.option_name[1:2].isdigit():
                 raise
             ctx.ignore_unknown_options = True
@@ -70,6 +73,16 @@ class Command(click.Command):
             return super().invoke(ctx)
         finally:
             _running.remove(ctx)
+
+    def _options_for(self, unknown: str) -> list[str]:
+        """Return our options for one of another tool."""
+        options = {
+            option[2:].replace("-", "_"): option
+            for param in self.params
+            for option in param.opts
+            if option.startswith("--")
+        }
+        return [options[name] for name in our_names(unknown[2:], options)]
 
     def _mistakes(self, ctx: click.Context, args: list[str]) -> Iterator[click.BadParameter]:
         values, rest, order = self.make_parser(ctx).parse_args(args)

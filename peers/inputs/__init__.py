@@ -9,7 +9,7 @@ from typing import Any
 from ._client_credentials import Credentials as Credentials, clean_token as clean_token
 from ._durations import read_duration as read_duration
 from ._end_causes import describe_end as describe_end
-from ._error_hints import nearest as nearest, suggest as suggest
+from ._error_hints import nearest as nearest, our_names as our_names, suggest as suggest
 from ._instance_fields import REGISTERED_FIELDS as REGISTERED_FIELDS
 from ._text_files import (
     BadText as BadText,

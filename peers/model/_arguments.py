@@ -4,7 +4,7 @@ Without this, `help()` would not list them, and Python's errors would name the w
 """
 
 import inspect
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import MISSING, fields, is_dataclass
 from functools import cache
@@ -16,14 +16,6 @@ from gossamer.gossip import compose, join_clauses, show_value
 from gossamer.peers.inputs import suggest
 
 from ._errors import BadInput, ConfigError, with_subject
-
-# Names that other libraries, or other calls, have for these arguments.
-_MEANT: Mapping[str, Sequence[str]] = {
-    "interval": ["every"],
-    "host": ["address"],
-    "ip": ["address"],
-    "name": ["id"],
-}
 
 Call = TypeVar("Call", bound=Callable[..., object])
 
@@ -47,9 +39,7 @@ def check_arguments(
 
 def unknown_argument(name: str, known: Collection[str]) -> WrongArguments:
     """Return the error for an argument that does not exist; it suggests a similar one."""
-    meant = next((each for each in _MEANT.get(name, ()) if each in known), None)
-    remedy = f"did you mean {meant}?" if meant else suggest(name, known)
-    return WrongArguments(name, f"there is no argument {show_value(name)}: {remedy}")
+    return WrongArguments(name, f"there is no argument {show_value(name)}: {suggest(name, known)}")
 
 
 def hide_self(method: Callable[..., object]) -> inspect.Signature:

@@ -14,6 +14,7 @@ from dataclasses import fields
 from typing import Any, Final, Literal
 
 from gossamer.gossip import GossipConfig
+from gossamer.peers.inputs import our_names
 from gossamer.peers.model import BadInput, TomlPath, check_text, read_duration
 
 from ._model import NetworkSettings, Value, WorkloadSettings
@@ -140,7 +141,10 @@ def text_of(name: str, value: object) -> str:
 
 def _unknown(name: str, own: Mapping[str, Value]) -> str:
     choices = [*own, *_PATHS]
-    near = suggestion(name, choices)
+    table, dot, key = name.rpartition(".")
+    prefix = table + dot
+    keys = [choice.removeprefix(prefix) for choice in choices if choice.startswith(prefix)]
+    near = suggestion(name, choices, [prefix + meant for meant in our_names(key, keys)])
     if not near.startswith("did"):
         near = (
             f"there are {', '.join([*own, *COMMON])}, network.*, workload.*, settings.*, "

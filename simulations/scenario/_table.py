@@ -11,6 +11,7 @@ from difflib import get_close_matches
 from functools import wraps
 from typing import Any, Concatenate, Final, ParamSpec, TypeVar
 
+from gossamer.peers.inputs import our_names
 from gossamer.peers.model import BadInput, TomlPath, check_text, line_of, read_duration
 
 T = TypeVar("T")
@@ -68,12 +69,12 @@ def shown(value: object) -> str:
             return "None" if value is None else f"a value of type {type(value).__name__}"
 
 
-def suggestion(name: str, known: Iterable[str]) -> str:
-    """Return a question with the most similar known name, or a list of all names."""
+def suggestion(name: str, known: Iterable[str], meant: Collection[str] = ()) -> str:
+    """Return a question with the `meant` names or the most similar one, or a list of all names."""
     names = list(known)
-    near = get_close_matches(name, names, 1)
+    near = meant or get_close_matches(name, names, 1)
     if near:
-        return f"did you mean {near[0]}?"
+        return f"did you mean {' or '.join(near)}?"
     if len(names) > LISTED:
         return "none has a similar name"
     return f"there are {', '.join(names)}" if names else "there are none here"
@@ -182,7 +183,8 @@ class Table:
         """Refuse all other keys."""
         for key in self.values:
             if key not in keys:
-                raise self.error(key, f"there is no such key; {suggestion(key, keys)}")
+                meant = our_names(key, set(keys) - self.values.keys())
+                raise self.error(key, f"there is no such key; {suggestion(key, keys, meant)}")
 
     @_noting
     def number(

@@ -1,0 +1,76 @@
+"""Errors name what the user meant: for the words of other tools, and for half of an instance."""
+
+import re
+
+import pytest
+from real.command_line import gossamer
+
+from gossamer import ConfigError, PeerConfig
+from gossamer.simulations import ScenarioError, load_scenario
+
+
+@pytest.mark.parametrize(
+    ("settings", "meant"),
+    [
+        ({"seeds": ["a:1"]}, "join"),
+        ({"port": 7940}, "bind"),
+        ({"datacenter": "eu"}, "region"),
+        ({"protocol": {"fanout": 2}}, "tree_arity or gossip_nodes"),
+        ({"jion": ["a:1"]}, "join"),
+    ],
+)
+def test_a_setting(settings, meant):
+    with pytest.raises(ConfigError, match=f"did you mean {meant}[?]"):
+        PeerConfig(**settings)
+
+
+@pytest.mark.parametrize(
+    ("command", "meant"),
+    [
+        ("run --seed a:1", "--join"),
+        ("run --retry-join=a:1", "--join"),
+        ("run --port 1", "--bind"),
+        ("register orders --host a", "--address"),
+        ("instances --node a", "--member"),
+        ("members --statuss alive", "--status"),
+    ],
+)
+def test_an_option(command, meant):
+    shown = gossamer(*command.split())
+    assert shown.code == 2
+    assert re.findall("--[a-z-]+", shown.err.partition("Did you mean")[2])[0] == meant
+
+
+def test_a_subcommand_without_its_group():
+    assert "Did you mean 'simulate sweep'?" in gossamer("sweep").err
+
+
+@pytest.mark.parametrize("table", ["settings.", ""])
+def test_a_parameter_of_a_scenario(table):
+    with pytest.raises(ScenarioError, match=f"mean {table}tree_arity or {table}gossip_nodes[?]"):
+        load_scenario("partition", {f"{table}fanout": 2})
+
+
+@pytest.mark.parametrize(
+    ("text", "meant"),
+    [("nodes = 3", "peers"), ("peers = 3\n[settings]\nfanout = 2", "tree_arity or gossip_nodes")],
+)
+def test_a_key_of_a_scenario(text, meant, tmp_path):
+    (path := tmp_path / "scenario.toml").write_text(text)
+    with pytest.raises(ScenarioError, match=f"did you mean {meant}[?]"):
+        load_scenario(path)
+
+
+@pytest.mark.parametrize(
+    "command",
+    ["deregister ID", "heartbeat ID", "drain ID", "undrain ID", "checks ID", "report ID up"],
+)
+def test_an_id_without_its_service(command):
+    shown = gossamer(*command.replace("ID", "orders-127.0.0.1-8080").split())
+    assert shown.code == 2
+    assert "Give a service and the id of an instance" in shown.err
+    assert "Missing argument" not in shown.err
+
+
+def test_a_report_without_a_status():
+    assert "Missing argument 'UP|" in gossamer("report", "orders", "o1").err

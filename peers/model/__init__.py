@@ -16,6 +16,7 @@ from gossamer.peers.inputs import (
 
 from ._address import (
     HostAddress as HostAddress,
+    format_seeds as format_seeds,
     is_host as is_host,
     is_wildcard as is_wildcard,
     is_without_port as is_without_port,

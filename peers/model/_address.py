@@ -1,11 +1,12 @@
 """Reads addresses that users write, such as `10.0.0.7:7940`, and examines their hosts."""
 
 import re
+from collections.abc import Iterable
 from functools import lru_cache
 from ipaddress import IPv6Address, ip_address
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from gossamer.gossip import Address, show_value
+from gossamer.gossip import Address, format_address, show_value
 from gossamer.peers.inputs import has_name_form
 
 from ._errors import BadInput
@@ -45,6 +46,24 @@ def parse_address(text: object, field: str, port: int | None = None) -> Address:
     if port is not None and is_without_port(text):
         text = f"{text}:{port}"
     return _split_address(text, field)
+
+
+def format_seeds(seeds: Iterable[object]) -> Any:
+    """Return seeds with `HOST:PORT` for each `address` of a peer; one address stands for a list.
+
+    It checks nothing, so a string stays one, for the caller to refuse.
+    """
+    if isinstance(seeds, str):
+        return seeds
+
+    def format_seed(seed: object) -> object:
+        match seed:
+            case tuple((str(host), int(port))):
+                return format_address((host, port))
+        return seed
+
+    single = format_seed(seeds)
+    return [*map(format_seed, seeds)] if single is seeds else [single]
 
 
 def _split_address(text: str, field: str) -> Address:

@@ -110,6 +110,7 @@ class Operator(Protocol):
     async def join(self, seeds: Sequence[str]) -> Sequence[Address]:
         """Join through more seeds, which the peer keeps from then on; return their addresses.
 
+        A seed is a text as in the setting `join`, or the `address` of a peer.
         The call does not wait for a response: `joined` does.
         Raises `BadInput` for `join`, with nothing changed, if a seed is malformed or its host name
         does not resolve.

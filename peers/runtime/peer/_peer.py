@@ -19,6 +19,7 @@ from gossamer.peers.model import (
     PeerInfo,
     Sample,
     format_address,
+    format_seeds,
 )
 from gossamer.peers.model.api import Condition, Front, Settings, Source, SourceLink
 from gossamer.peers.runtime.network import JOIN_TIME, Network, SeedAddresses
@@ -417,7 +418,7 @@ class Peer(Lookups, Actions, Broadcasting):
     async def join(self, seeds: Sequence[str]) -> list[Address]:
         if isinstance(seeds, str):
             raise BadInput("join", f'join takes a list of HOST:PORT, as in ["{seeds}"]')
-        parsed = [parse_seed(seed).make_absolute() for seed in seeds]
+        parsed = [parse_seed(seed).make_absolute() for seed in format_seeds(seeds)]
         self._seeds.check_capacity(parsed)
         self._life.check_process()
         try:

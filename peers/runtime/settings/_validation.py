@@ -26,6 +26,7 @@ from gossamer.peers.model import (
     ConfigError,
     check_text,
     check_visible,
+    format_seeds,
     is_host,
     is_wildcard,
     needs_zone,
@@ -249,7 +250,7 @@ def read_seeds(given: object, field: str) -> tuple[str, ...]:
     if not isinstance(given, Sequence):
         raise BadInput(field, f"{field} must be a list of HOST:PORT, not {show_value(given)}")
     texts: list[str] = []
-    for each in given:
+    for each in format_seeds(given):
         # The path of a file may have a comma.
         several = type(each) is str and not each.startswith("file:")
         texts += (several and split_addresses(each)) or [each]

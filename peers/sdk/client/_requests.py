@@ -37,6 +37,7 @@ from gossamer.peers.model import (
     check_arguments,
     check_region,
     check_seconds,
+    format_seeds,
     full_name,
     parse_address,
     read_duration,
@@ -360,7 +361,7 @@ def join(seeds: list[str] | tuple[str, ...]) -> ApiRequest[tuple[Address, ...]]:
     """For a client of one peer."""
     return ApiRequest(
         routes.JOIN,
-        body={"addresses": _listed(seeds)},
+        body={"addresses": format_seeds(seeds)},
         is_personal=True,
         read=lambda reply: tuple(
             parse_address(each, "join") for each in reply.document["addresses"]

@@ -10,5 +10,7 @@ hiddenimports = collect_submodules(
     "gossamer.peers", filter=lambda name: not name.startswith(_OPTIONAL)
 )
 hiddenimports += collect_submodules("gossamer.gossip")
+# trio needs attrs, which imports its own modules by name from version 26.2 on.
+hiddenimports += collect_submodules("attr") + collect_submodules("attrs")
 # Pickles name the public modules of classes.
 hiddenimports += ["gossamer.client"]

@@ -1,6 +1,7 @@
 """The classes of the guide to settings, in faults and races that need a test mesh."""
 
 import sys
+from io import StringIO
 from types import ModuleType
 
 import pytest
@@ -81,6 +82,23 @@ async def test_without_a_valid_value_only_running_workers_go_on(writes, guide, a
         assert running.get() == before
         with pytest.raises(Unavailable):
             guide.LiveSettings(peer, KEY).get()
+
+
+@pytest.mark.parametrize("publications", [1, 10])
+async def test_a_rollback_of_the_code_reverts_no_setting(publications, guide, autojump_clock):
+    async with memory_mesh(1) as mesh:
+        [peer] = mesh.peers
+        peer.kv.put(KEY, '{"new_checkout": true}')
+        for _ in range(publications):
+            peer.kv.put(KEY, '{"new_checkout": false, "banner": "of a newer release"}')
+        assert guide.LiveSettings(peer, KEY).get().new_checkout is False
+
+
+def test_the_check_before_publishing_refuses_a_misspelled_name(monkeypatch):
+    monkeypatch.setattr(sys, "stdin", StringIO('{"new_chekout": true}'))
+    schema = named_files(manual_page("live-settings.md"))["schema.py"]
+    with pytest.raises(ValueError, match="new_chekout"):
+        exec(schema, {"__name__": "__main__"})
 
 
 def test_a_value_that_is_invalidated_while_it_loads_is_not_cached(guide):

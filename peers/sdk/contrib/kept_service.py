@@ -16,7 +16,7 @@ from math import inf
 from typing import TYPE_CHECKING, Any
 
 from gossamer.gossip import Address
-from gossamer.peers.model import format_address, parse_address, split_name
+from gossamer.peers.model import Drain, Selector, format_address, parse_address, split_name
 from gossamer.peers.model.failing import Counts, FailingRule, add_counts
 from gossamer.peers.model.keepers import WORKERS_QUERY, encode_workers, keeper_name
 from gossamer.peers.runtime.settings import PeerConfig, WebServer, at_port
@@ -148,7 +148,7 @@ class KeptService:
         """Whether the master has stopped a worker since it started the last one."""
         self._rule = FailingRule()
         self._had_worker_at = inf
-        self._seed_port = SeedPortWatch(self._vacant_seed_port, self._move_to)
+        self._seed_port = SeedPortWatch(self._vacant_seed_port, self._move_to, self._is_drained)
         # Guards `workers`, their counts, and the results of checks.
         self._changed = threading.Condition()
         self._verdict: CheckResult = ("critical", "no worker has run the check")
@@ -215,6 +215,12 @@ class KeptService:
         peer = self._embedded_peer()
         return peer._vacant_seed_port() if peer is not None and self.workers else None
 
+    def _is_drained(self) -> bool:
+        """Return whether the keeper's own member is drained."""
+        peer = self._embedded_peer()
+        entry = None if peer is None else peer.kv.get(Selector.read("member", peer.name).key)
+        return entry is not None and Drain.decode(entry) is not None
+
     def _move_to(self, port: int) -> None:
         """Replace the keeper's peer with one at a port; raises `ConfigError` and `WaitTimeout`."""
         (source, _), former = self._desired(), self._embedded_peer()
@@ -224,7 +230,8 @@ class KeptService:
             peer = source.start(at_port(PeerConfig(**source.settings), port), former.address)
             on_failure.callback(peer.close)
             peer.joined(timeout=_MOVE_TIMEOUT)
-            if self.reconciler.move(source, peer):
+            # A drain may have begun during the join.
+            if not self._is_drained() and self.reconciler.move(source, peer):
                 on_failure.pop_all()
 
     def share_state(self) -> None:

@@ -3,6 +3,9 @@
 In a reload, new workers may bind before the old ones exit, and so get other ports. The keeper
 outlives them all, so it moves to the seed's port: it starts a second peer there, and hands the
 instance over. The core knows which port that is (gossip/join/_siblings.py).
+
+The second peer has a new name, so a move would end a drain of the keeper's member. It waits for the
+end of that drain. A copy of the drain would not do: the operator could not end it by the old name.
 """
 
 import threading
@@ -25,8 +28,13 @@ _WATCH_FOR = 60.0
 class SeedPortWatch:
     """Calls `move` with a port that stays vacant; it has a thread only after a worker's exit."""
 
-    def __init__(self, vacant_port: Callable[[], int | None], move: Callable[[int], None]) -> None:
-        self._vacant_port, self._move = vacant_port, move
+    def __init__(
+        self,
+        vacant_port: Callable[[], int | None],
+        move: Callable[[int], None],
+        is_drained: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self._vacant_port, self._move, self._is_drained = vacant_port, move, is_drained
         self._vacant_since = inf
         self._lock = threading.Lock()
         # None while no thread runs.
@@ -44,7 +52,12 @@ class SeedPortWatch:
         with suppress(GossamerError):
             port = self._vacant_port()
             self._vacant_since = inf if port is None else min(self._vacant_since, now)
-            if port is not None and now - self._vacant_since >= _SUCCESSOR_WITHIN:
+            if port is None or now - self._vacant_since < _SUCCESSOR_WITHIN:
+                return
+            if self._is_drained():
+                with self._lock:
+                    self._until = now + _WATCH_FOR
+            else:
                 self._vacant_since = inf
                 self._move(port)
 

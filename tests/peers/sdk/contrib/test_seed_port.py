@@ -3,6 +3,7 @@
 import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
@@ -10,6 +11,8 @@ from real.ports import free_port
 from real.processes import eventually
 
 from gossamer import ConfigError, PeerConfig, ThreadedPeer, run_in_thread
+from gossamer.peers.model import Drain, Selector
+from gossamer.peers.sdk.contrib import seed_port
 from gossamer.peers.sdk.contrib.desired_state import Spec
 from gossamer.peers.sdk.contrib.keeper_link import make_hello
 from gossamer.peers.sdk.contrib.kept_service import KeptService, Worker
@@ -31,6 +34,23 @@ def test_only_a_port_that_stays_vacant_is_tried(seconds, attempts):
     for now in range(len(seconds)):
         watch.step(now)
     assert tried == attempts
+
+
+def test_the_watch_outlasts_a_drain_and_then_moves(monkeypatch):
+    def sleep(seconds):
+        clock.now += seconds
+
+    def move(_port):
+        moves.append(clock.now)
+
+    clock, moves = SimpleNamespace(now=0.0, sleep=sleep, monotonic=lambda: clock.now), []
+    monkeypatch.setattr(seed_port, "time", clock)
+    watch = SeedPortWatch(lambda: None if moves else 7941, move, lambda: clock.now < 600)
+    before = set(threading.enumerate())
+    watch.worker_exited()
+    for thread in set(threading.enumerate()) - before:
+        thread.join()
+    assert moves == [600]
 
 
 @pytest.fixture
@@ -62,6 +82,21 @@ def test_the_instance_stays_listed_through_a_move(server):
                 break
     assert service.reconciler.peer.address == ("127.0.0.1", port)
     assert not former.is_running
+
+
+@pytest.mark.sockets
+def test_a_drained_keeper_keeps_its_name(server):
+    worker, service = server
+    former = service.reconciler.peer
+    drain = Selector("member", former.name).key
+    former.kv.put(drain, Drain.encode("repair"))
+    eventually(lambda: not worker.lookup("shop"), 30)
+    service._move_to(free_port())
+    assert service.reconciler.peer is former
+
+    former.kv.delete(drain)
+    service._move_to(free_port())
+    assert service.reconciler.peer is not former
 
 
 @pytest.mark.sockets

@@ -444,15 +444,21 @@ SERVICE = (
 )
 
 
-def sort_failing_first(services: Sequence[Json], unverified: Mapping[str, int]) -> list[Json]:
-    """Return services with nothing UP, then those with an instance in trouble, then the others."""
+def sort_failing_first(
+    services: Sequence[Json], unverified: Mapping[str, int], failing: Mapping[str, int]
+) -> list[Json]:
+    """Return services with nothing UP, then those with an instance in trouble, then the others.
+
+    The mappings count each service's instances that are UP, but unverified or marked `failing`.
+    """
 
     def place(service: Json) -> tuple[Any, ...]:
         up, name = service["up"], service["name"]
+        in_trouble = max(unverified.get(name, 0), failing.get(name, 0))  # one may be both
         return (
             up > 0,
-            up > unverified.get(name, 0),
-            up == service["instances"] and not unverified.get(name),
+            up > in_trouble,
+            up == service["instances"] and not in_trouble,
             natural(name),
         )
 
@@ -480,8 +486,9 @@ def services(failing_first: bool, region: str | None, peer: PeerAt, as_json: boo
         rows = [{**each, "region": name} for name in names for each in lists[name]]
     rows.sort(key=lambda each: natural(each["name"]))
     if failing_first:
-        rows = sort_failing_first(rows, found.get("unverified", {}))
-        found["services"] = sort_failing_first(found["services"], found.get("unverified", {}))
+        counts = found.get("unverified", {}), found.get("failing", {})
+        rows = sort_failing_first(rows, *counts)
+        found["services"] = sort_failing_first(found["services"], *counts)
     if as_json:
         print_json(found)
     elif rows:
@@ -502,15 +509,21 @@ def services(failing_first: bool, region: str | None, peer: PeerAt, as_json: boo
 def _show_services(
     columns: Sequence[Column], rows: Sequence[Row], response: Json, region: str | None
 ) -> None:
-    """Print the table; scripts rely on its columns, so they get the unverified as notes."""
+    """Print the table; scripts rely on its columns, so they get the other counts as notes."""
     # For all regions, the response has only sums.
     unverified = {} if region == ALL else response.get("unverified", {})
+    failing = response.get("failing", {})
+
+    def counted(title: str, counts: Mapping[str, int]) -> Column:
+        return Column(title, lambda row: str(counts.get(row["name"], 0)), "0", True)
+
     if terminal():
-        column = Column("UNVERIFIED", lambda row: str(unverified.get(row["name"], 0)), "0", True)
-        show([*columns, column], rows)
+        show([*columns, counted("UNVERIFIED", unverified), counted("FAILING", failing)], rows)
         return
     show(columns, rows)
     for row in rows:
+        if count := failing.get(row["name"], 0):
+            note(f"{row['name']} has {count} failing of {row['up']} instances that are UP.")
         if 0 < (count := unverified.get(row["name"], 0)) < row["up"]:
             note(f"{row['name']} has {count} unverified of {row['up']} instances that are UP.")
 

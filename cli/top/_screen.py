@@ -310,7 +310,9 @@ class Screen:
     def _services(self) -> list[Json]:
         wanted = self._filter.lower()
         found = [each for each in self._mesh.services if wanted in str(each["name"]).lower()]
-        return sort_failing_first(found, self._mesh.unverified) if self._failing_first else found
+        if self._failing_first:
+            return sort_failing_first(found, self._mesh.unverified, self._mesh.failing)
+        return found
 
     def _instances(self) -> list[Json]:
         wanted = self._filter.lower()
@@ -321,10 +323,7 @@ class Screen:
 
     def _table(self, height: int, width: int) -> RenderableType:
         if self._mesh.service is None:
-            unverified = self._mesh.unverified
-            cells = _without_empty(
-                [_service_cells(each, unverified.get(each["name"], 0)) for each in self._services()]
-            )
+            cells = _without_empty([_service_cells(each, self._mesh) for each in self._services()])
             empty = "No service is registered." if not self._filter else "No service has this name."
         else:
             cells = _without_empty([_instance_cells(each) for each in self._instances()])
@@ -387,11 +386,14 @@ def _letters(members: Iterable[Json], own: str) -> dict[str, tuple[str, str]]:
     return found
 
 
-def _service_cells(service: Json, unverified: int) -> Sequence[Text]:
+def _service_cells(service: Json, mesh: MeshView) -> Sequence[Text]:
     up, instances = service["up"], service["instances"]
+    unverified = mesh.unverified.get(service["name"], 0)
     others = [f"{n} {s}" for s, n in service["statuses"].items() if s != "UP"]
     if unverified:
         others.append(f"{unverified} unverified")
+    if failing := mesh.failing.get(service["name"]):
+        others.append(f"{failing} failing")
     count = Text(f"{up} of {instances} UP")
     if up < instances or unverified:
         style = _WARNING if up > unverified else _ERROR

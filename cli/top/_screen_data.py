@@ -45,6 +45,8 @@ class MeshView:
         self.services: Sequence[Json] = ()
         self.unverified: Mapping[str, int] = {}
         """The number of instances of each service that are UP, but unverified."""
+        self.failing: Mapping[str, int] = {}
+        """The same for the mark `failing`."""
         self.instances: Sequence[Json] = ()
         """The instances of the open service."""
         self.events: deque[Json] = deque(maxlen=_EVENTS)
@@ -93,7 +95,8 @@ class MeshView:
     def _ask(self) -> None:
         client, service = self._client, self._service
         info = client.ask(routes.INFO)
-        members, services, unverified = self.members, self.services, self.unverified
+        members, services = self.members, self.services
+        unverified, failing = self.unverified, self.failing
         rows = len(members) + len(services)
         is_due = rows <= _ROWS * PERIOD or monotonic() >= self._listed_at + rows / _ROWS
         if is_due or info["members"] != self.info["members"]:
@@ -102,6 +105,7 @@ class MeshView:
             listed = client.ask(routes.services())
             services = _in_order(listed["services"], "name")
             unverified = listed.get("unverified", {})  # earlier versions do not send it
+            failing = listed.get("failing", {})
         else:
             info["root"] = self.info["root"]  # the screen compares it with those of the members
         instances: Sequence[Json] = ()
@@ -113,7 +117,7 @@ class MeshView:
                 instances = ()  # its last instance has ended
         with self._lock:
             self.info, self.members, self.services = info, members, services
-            self.unverified = unverified
+            self.unverified, self.failing = unverified, failing
             if service == self._service:
                 self.instances = instances
             self._measure(info["counters"])

@@ -76,6 +76,14 @@ def test_services_can_begin_with_the_failing_ones(answers: dict[str, Any]) -> No
     assert [each["name"] for each in listed] == FAILING_FIRST
 
 
+def test_the_mark_failing_counts_as_trouble(answers: dict[str, Any]) -> None:
+    rows = [{"name": name, "up": 3, "instances": 3} for name in ("alpha", "stock", "users")]
+    answers["/v1/services"] = {"services": rows, "failing": {"stock": 1, "users": 3}}
+    shown = gossamer("services", "--failing-first")
+    assert [line.split()[0] for line in shown.out.splitlines()[1:]] == ["users", "stock", "alpha"]
+    assert "stock has 1 failing of 3 instances that are UP." in shown.err
+
+
 def test_a_key_of_top_puts_failing_services_first() -> None:
     """The same key brings the order of names back."""
     mesh = MeshView(PeerClient(read_peer("127.0.0.1:1", {})))

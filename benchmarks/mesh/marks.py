@@ -79,6 +79,9 @@ REGIONAL_FAULTS = {
     "all fail at home, 2 calls a second; one caller sends 95 %": Fault(
         2, at_home=1, caller_weights=(95, 5), seconds=180
     ),
+    "all fail at home, 10 calls a second; one caller sends 95 %, and a monitor succeeds": Fault(
+        10, at_home=1, caller_weights=(95, 5), seconds=100, monitor_interval=5
+    ),
     "one caller sends 20 bad calls a second; 1 % of 2 good ones fail": Fault(
         2, everywhere=0.01, bad_rate=20, seconds=180
     ),

@@ -35,6 +35,8 @@ class Fault:
     bad_callers: int = 1
     repaired_at: float = inf
     seconds: int = 70
+    monitor_interval: float = 0.0
+    """The seconds between a further caller's requests to each server; they always succeed."""
 
 
 class FailoverWorld(Regions):
@@ -102,6 +104,9 @@ class FailoverWorld(Regions):
         outcomes = defaultdict(list)
         for call in calls:
             outcomes[region, rng.choice(serving).id].append(call)
+        if fault.monitor_interval and round(now / TICK) % round(fault.monitor_interval / TICK) == 0:
+            for server in self._rules:
+                outcomes[server].append(Outcome("monitor", "succeeded"))
         return outcomes
 
     def _mark(self, now, outcomes):

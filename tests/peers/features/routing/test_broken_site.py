@@ -20,6 +20,12 @@ def test_a_site_that_fails_nearly_all_calls_of_several_callers_fails_over(seed):
     assert world.abroad[0] < FAULT_AT + 5, fault
 
 
+@pytest.mark.parametrize("seed", sampled(range(10), in_ci=range(1)))
+def test_a_monitor_does_not_prevent_a_failover(seed):
+    fault = Fault(10, at_home=1, caller_weights=(95, 5), seconds=100, monitor_interval=5)
+    assert FailoverWorld(fault, seed).run().abroad
+
+
 @seeds
 def test_one_bad_caller_moves_nobody_while_the_others_mostly_succeed(seed):
     rng = Random(seed)

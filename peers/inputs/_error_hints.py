@@ -17,7 +17,7 @@ _OUR_NAMES: Mapping[str, tuple[str, ...]] = {
     "config_dir": ("services_dir",),
     "dns_port": ("dns",),
     "encrypt": ("key_file",),
-    "format": ("json",),
+    "format": ("json", "log_format"),
     "interval": ("every",),
     "name": ("id",),
     "nodes": ("peers",),

@@ -12,7 +12,6 @@ class PeerView(NamedTuple):
     """What a running peer shows."""
 
     name: str
-    members: set[str]
     alive: set[str]
     has_joined: bool
     is_joining: bool
@@ -30,7 +29,6 @@ def _view_of(peer: Peer) -> PeerView | None:
     report = peer.info()
     return PeerView(
         peer.name,
-        members={member.name for member in peer.members()},
         alive=_alive_at(peer),
         has_joined=report.joined,
         is_joining=peer._expects_registry() is not False,
@@ -58,8 +56,8 @@ def agree(peers: Iterable[Peer], program_views: Iterable[PeerView]) -> bool:
     if any(running.keys() - _alive_at(peer) for peer in running.values()):
         return False  # the usual result of a poll, and much cheaper than the views
     views = [view for view in map(_view_of, running.values()) if view is not None]
-    # A test may keep a program's peer out of the mesh on purpose, as with a wrong key.
-    met = set[str]().union(*(view.members for view in views))
+    # A test may keep a program's peer out of the mesh on purpose, by a cut or a wrong key.
+    met = set[str]().union(*(view.alive for view in views))
     views += [view for view in program_views if view.name in met or view.is_joining]
     names = {view.name for view in views}
     # The digests are equal as soon as the records have arrived, before lookups show them.

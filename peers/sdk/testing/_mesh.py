@@ -166,25 +166,19 @@ class MemoryMesh:
     def cut(self, *groups: Iterable[int]) -> None:
         """Partition the network between groups of peers; a single group loses all others.
 
-        "All others" includes the hosts from `host`. With several groups, these hosts and the peers
-        in no group still reach all groups. Partitions add up until you call `heal`.
+        Peers in no group, and the hosts from `host`, still reach all groups.
+        Partitions add up until you call `heal`.
         """
         if not all(isinstance(group, Iterable) for group in groups):
             raise BadInput("groups", "a group is a list of indexes, as in cut([0], [1, 2])")
         sides = [{self._number(peer) for peer in group} for group in groups]
-        programs: set[str] = set()
         if len(sides) == 1:
             sides.append(set(range(len(self.peers))) - sides[0])
-            programs = {host.memory.ip for host in self._program_hosts}
-            programs -= {place.ip for place in self._places}
-        hosts = [[self._places[each].ip for each in side] for side in sides]
-        if programs:
-            hosts[1] += sorted(programs)
-        if len(hosts) < 2 or not all(hosts):
+        if len(sides) < 2 or not all(sides):
             raise BadInput("groups", "a partition needs two sides: give groups such as [0, 1]")
         if len(set().union(*sides)) < sum(map(len, sides)):
             raise BadInput("groups", "a peer is in two groups: name each peer once")
-        self.network.cut(*hosts)
+        self.network.cut(*([self._places[each].ip for each in side] for side in sides))
         self._cuts.append(sides)
 
     def heal(self) -> None:
@@ -195,7 +189,7 @@ class MemoryMesh:
     async def agreed(self) -> None:
         """Return when all running peers list each other as alive, and show the same records.
 
-        That includes a program's own peer on a `host`, unless it has failed to join.
+        That includes a program's own peer on a `host`, while it joins or is a live member.
         Raises `WaitTimeout` after a minute, for example during a partition.
         """
         await trio.lowlevel.checkpoint()

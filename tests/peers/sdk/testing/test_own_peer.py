@@ -41,16 +41,25 @@ async def test_a_given_wall_clock_wins_even_if_it_is_the_real_one(autojump_clock
         assert "set the clock" in str(peer.info().reasons)
 
 
-@pytest.mark.parametrize("group", [[1], [0, 1]])
-async def test_a_single_group_loses_it_and_agreement_waits_for_its_return(group, autojump_clock):
+async def test_a_cut_between_the_peers_of_the_mesh_leaves_it_connected(autojump_clock):
     async with memory_mesh(2) as mesh, own_peer(mesh) as peer:
         await mesh.agreed()
-        mesh.cut(group)
+        mesh.cut([1])
         mesh.peers[1].kv.put("price", "4")
-        await trio.sleep(120)
-        assert peer.kv.get("price") is None
+        await trio.sleep(10)
+        assert peer.kv.get("price").text == "4"
+
+
+async def test_agreement_includes_it_only_while_it_is_a_live_member(autojump_clock):
+    async with memory_mesh(2) as mesh, own_peer(mesh) as peer:
+        await mesh.agreed()
+        mesh.network.cut([peer.address[0]], [other.address[0] for other in mesh.peers])
+        await trio.sleep(60)
+        await mesh.agreed()
 
         mesh.heal()
+        await trio.sleep(10)
+        mesh.peers[1].kv.put("price", "4")
         await mesh.agreed()
         assert peer.kv.get("price").text == "4"
 

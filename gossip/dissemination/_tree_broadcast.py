@@ -9,6 +9,7 @@ It does so with its next output, or, if it has just sent others, after at most `
 
 A burst of updates would need a datagram per update and child.
 So the peer sends the whole burst to a few random members instead, in full datagrams.
+A steady stream of changes is no burst.
 
 Each update is sent a limited number of times (_rumors.py).
 The remaining sends happen in rounds, every `gossip_interval`, and in the free space of pings and
@@ -120,8 +121,11 @@ _FRESH_UNKNOWN = 16
 # From this many updates on, send them together. Each tree would use datagrams of its own, and all
 # trees together would reach nearly every member: after a partition, with ten times the datagrams.
 BURST = 8
-# The same while updates keep arriving.
+# The same for updates about members, while they keep arriving.
 _POURING = 2
+# The same in a steady stream of changes, which must stay on its trees: random members leave some
+# out, and so does a tree that only some peers follow.
+_STEADY_BURST = 64
 # If each peer sends a burst to four members, it reaches 98 % of the mesh without rounds; with two
 # members, 80 %: the missed share s solves s = e^-2(1-s). The number of datagrams in a storm grows
 # with the square of the mesh, so a large mesh uses two, and leaves the rest to rounds.
@@ -179,6 +183,8 @@ class Broadcaster(Component):
         """When new updates were last sent."""
         # When this peer last had an update to pass on.
         self._updated_at = -inf
+        # Since when it has had one in every `gossip_interval`.
+        self._busy_since = -inf
         self._pause = context.config.gather
         # The number of living members to which the limits of the lanes belong.
         self._adapted_to = 0
@@ -201,9 +207,11 @@ class Broadcaster(Component):
 
     def may_send_directly(self, now: float) -> bool:
         """Whether an own change can go to all members; frequent ones are cheaper in batches."""
-        is_occasional = now >= self._updated_at + self._config.gossip_interval
         has_zones = self._zones.have_tree
-        return is_occasional and self._direct.is_usable and not has_zones and self._reaches_all
+        return self._is_idle(now) and self._direct.is_usable and not has_zones and self._reaches_all
+
+    def _is_idle(self, now: float) -> bool:
+        return now >= self._updated_at + self._config.gossip_interval
 
     @property
     def has_storm(self) -> bool:
@@ -262,6 +270,8 @@ class Broadcaster(Component):
         if self.muted and origin != self._me.name:
             return
         rumor = Rumor(key, payload, origin, received_from, now if in_digest else inf)
+        if self._is_idle(now):
+            self._busy_since = now
         self._updated_at = now
         lane = self._lane[kind]
         if is_direct and self._direct.is_usable:
@@ -320,11 +330,18 @@ class Broadcaster(Component):
     def _flush(self, fresh: list[tuple[Lane, Rumor]], *, in_zone: bool) -> None:
         if not fresh:
             return
-        pouring = self._pause >= LONGEST_PAUSE * self._config.gather
-        if len(fresh) >= (_POURING if pouring else BURST) or self.has_storm:
+        if self.has_storm or self._is_burst(fresh):
             self._flush_together(fresh, self._zones.near if in_zone else self._table.ring)
         else:
             self._flush_apart(fresh, self._targets_in_zone if in_zone else self._targets)
+
+    def _is_burst(self, fresh: list[tuple[Lane, Rumor]]) -> bool:
+        is_pouring = self._pause >= LONGEST_PAUSE * self._config.gather
+        about_members = sum(lane is self._membership for lane, _ in fresh)
+        if about_members >= (_POURING if is_pouring else BURST):
+            return True
+        is_steady = self._updated_at - self._busy_since > self._config.gossip_interval
+        return len(fresh) >= (_STEADY_BURST if is_steady else BURST)
 
     def _flush_apart(
         self, fresh: list[tuple[Lane, Rumor]], targets: Callable[[Rumor], list[str]]

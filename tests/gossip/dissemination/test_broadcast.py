@@ -353,6 +353,24 @@ def test_many_updates_at_once_go_out_together() -> None:
         bench.sent()
 
 
+@pytest.mark.parametrize(("count", "together"), [(8, 0), (63, 0), (64, 4)])
+def test_a_steady_stream_of_changes_stays_on_its_trees(count, together) -> None:
+    """A round can bring many of its changes at once, and the other peers rely on their trees."""
+    bench = Bench()
+    bench.meet(*OTHERS)
+    for number in range(5):
+        bench.run(0.1)
+        bench.core.publish("k", bytes(number), bench.now)
+    bench.run(0.1)
+    bench.sent()
+    for number in range(count):
+        payload = _records_rumor(number, size=1)
+        bench.inside.broadcaster.broadcast(REGISTRY, number, payload, "p1", "", bench.now)
+    first = _records_rumor(0, size=1)
+    full = [item for item in bench.sent() if len(item.packet.updates) >= min(count, 30)]
+    assert sum(first in item.packet.updates for item in full) == together
+
+
 def test_updates_that_pour_in_are_gathered_longer_each_time() -> None:
     """With an update every millisecond, gathering grows to 40 ms; a pause resets it."""
     bench = Bench()

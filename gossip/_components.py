@@ -154,7 +154,12 @@ class Components:
             context, self.broadcaster, overtaken=self.local_member.overtaken
         )
         self.replicas = Replicas(
-            context, self.broadcaster, self.local_state, self.absent_owners, now
+            context,
+            self.broadcaster,
+            self.local_state,
+            self.absent_owners,
+            now,
+            round_trip=self.membership.round_trips.of_zone,
         )
         self.name_claims = NameClaims(
             context, self.broadcaster, sequence, self.membership.round_trips

@@ -58,20 +58,20 @@ class RoundTrips(Component):
         answers.append(took)
         self._zones.keep(row.zone, answers)
         if took > self._near:
-            before = self._of_zone(row.zone) if row.rtt is None else row.rtt
+            before = self.of_zone(row.zone) if row.rtt is None else row.rtt
             self._slow.keep(row.name, _SlowAnswer(now, min(took, before)))
         row.rtt = took
 
     def patience(self, row: Member) -> float:
         """Return how long one round trip to a member may take; 0 if the member is near."""
         if row.rtt is None:
-            round_trip = self._of_zone(row.zone)
+            round_trip = self.of_zone(row.zone)
         else:
             last = self._slow.get(row.name)
             round_trip = 0.0 if last is None else last.round_trip
         return _MARGIN * round_trip if round_trip > self._near else 0.0
 
-    def _of_zone(self, zone: str) -> float:
+    def of_zone(self, zone: str) -> float:
         """Return the round trip that a third of the latest answers from a zone needed."""
         answers = sorted(self._zones.get(zone, (0.0,)))
         return answers[2 * len(answers) // 3]

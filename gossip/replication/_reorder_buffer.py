@@ -1,5 +1,6 @@
 """The reorder buffer: changes that arrived before an earlier one, or before their epoch."""
 
+from bisect import insort
 from collections.abc import Callable
 from dataclasses import field
 from functools import partial
@@ -9,10 +10,14 @@ from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import Delta, encode_head
 from gossamer.gossip.util import BoundedMap, slotted
 
-# In seconds: how long a delta waits for the one before it.
+Head = tuple[int, int]
+
+# In seconds: how long deltas wait for the one before them, and then for its fetch. A fetch lacks
+# the deltas that arrive while it runs; without them, a steady writer would need one after another.
 _GAP_LASTS = 0.15
+_FETCH_LASTS = 1.0
 _OWNERS_LIMIT = 256
-_GAP_LIMIT = 16
+_WAITING_LIMIT = 4096
 
 
 @slotted
@@ -24,49 +29,79 @@ class PendingDelta:
     source: str
 
 
+def _needed_head(pending: PendingDelta) -> Head:
+    return pending.delta.epoch, pending.delta.since
+
+
 class ReorderBuffer(Component):
     """Deltas that arrived out of order.
 
-    If the missing delta does not arrive in time, the whole part is requested.
+    If an owner's replica makes no progress for a moment, its part is requested.
     """
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, round_trip: Callable[[str], float]) -> None:
         super().__init__(context)
+        self._round_trip = round_trip
+        # By owner, in order. Progress replaces the list, which disarms its timers.
         self._waiting: dict[str, list[PendingDelta]] = {}
+        self._count = 0
 
     def __len__(self) -> int:
         """Return how many deltas are waiting."""
-        return sum(len(queue) for queue in self._waiting.values())
+        return self._count
 
-    def wait(self, pending: PendingDelta, now: float) -> Outcome:
-        """Keep a delta for a moment; return `DECLINED` if there is no room."""
+    def keep(self, pending: PendingDelta, now: float) -> bool:
+        """Keep a delta until the earlier ones have arrived; return False if there is no room."""
         owner = pending.delta.owner
         queue = self._waiting.get(owner)
+        has_no_slot = queue is None and len(self._waiting) >= _OWNERS_LIMIT
+        if has_no_slot or self._count >= _WAITING_LIMIT:
+            self._counters.add("refused_waiting")
+            return False
+        self._count += 1
         if queue is None:
-            if len(self._waiting) >= _OWNERS_LIMIT:
-                self._counters.add("refused_waiting")
-                return Outcome.DECLINED
-            queue = self._waiting[owner] = []
+            self._wait(owner, [pending], now)
+        else:
+            insort(queue, pending, key=_needed_head)
+        return True
 
-            def give_up(when: float) -> None:
-                self._give_up(owner, when)
+    def release(self, owner: str, head: Head, now: float) -> list[Delta]:
+        """Remove and return, in order, the deltas that follow a replica's head without a gap."""
+        queue = self._waiting.pop(owner, None)
+        if queue is None:
+            return []
+        ready: list[Delta] = []
+        for pending in queue:
+            if _needed_head(pending) > head:
+                self._wait(owner, queue[len(ready) :], now)
+                break
+            ready.append(pending.delta)
+            head = max(head, pending.delta.head)
+        self._count -= len(ready)
+        return ready
 
-            self._timers.at(now + _GAP_LASTS, give_up)
-        if len(queue) < _GAP_LIMIT:
-            queue.append(pending)
-        return Outcome.UNCHANGED
+    def _wait(self, owner: str, queue: list[PendingDelta], now: float) -> None:
+        self._waiting[owner] = queue
+        # The tree of the missing delta may reach this peer some hops later.
+        source = self._table.get(queue[0].source)
+        lag = 0.0 if source is None else self._round_trip(source.zone)
+        self._timers.at(now + _GAP_LASTS + lag, partial(self._fetch, owner, queue))
 
-    def end(self, owner: str) -> list[PendingDelta]:
-        """Remove and return the waiting deltas of an owner, in order."""
-        return sorted(self._waiting.pop(owner, []), key=lambda item: item.delta.since)
-
-    def _give_up(self, owner: str, now: float) -> None:
-        queue = self._waiting.pop(owner, [])
-        if queue:
+    def _fetch(self, owner: str, queue: list[PendingDelta], now: float) -> None:
+        if self._waiting.get(owner) is queue:
             self._counters.add("gaps")
-            last = queue[-1]
-            self._signals.part_known(owner, last.delta.head, last.source, now)
-            self._signals.part_wanted(owner, last.source, now)
+            self._timers.at(now + _FETCH_LASTS, partial(self._give_up, owner, queue))
+            self._request(queue[-1], now)
+
+    def _give_up(self, owner: str, queue: list[PendingDelta], now: float) -> None:
+        if self._waiting.get(owner) is queue:
+            self._count -= len(self._waiting.pop(owner))
+            self._request(queue[-1], now)
+
+    def _request(self, newest: PendingDelta, now: float) -> None:
+        owner = newest.delta.owner
+        self._signals.part_known(owner, newest.delta.head, newest.source, now)
+        self._signals.part_wanted(owner, newest.source, now)
 
 
 # In seconds. If a change is dropped too early, a difference in the digests reveals it later.
@@ -75,8 +110,6 @@ _PATIENCE = 30.0
 _WARN_AFTER = 2
 _LIVES_LIMIT = 256
 _DELTAS_LIMIT = 16
-
-Head = tuple[int, int]
 
 
 @slotted

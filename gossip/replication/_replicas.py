@@ -1,14 +1,15 @@
 """The replicas of other owners' parts, and how deltas, heads and snapshots change them.
 
-A delta that arrives early waits a moment for the one before it.
-If that does not arrive, this peer fetches the part from the peer that sent the delta.
+Each delta has its own tree, so those of a steady writer overtake each other.
+A delta that arrives early is forwarded at once, or the delays of all trees would add up.
+It then waits for the one before it; if that does not arrive soon, this peer fetches the part.
 
 An owner announces a large change by its head, which has only the new version.
 A peer passes on a head only after it has fetched the change, so that it can serve the change to
 others.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from gossamer.gossip.context import Component, Context, Outcome
 from gossamer.gossip.dissemination import REGISTRY, Broadcaster
@@ -54,7 +55,10 @@ class Replicas(Component):
         own: LocalState,
         absent_owners: AbsentOwners,
         now: float,
+        *,
+        round_trip: Callable[[str], float],
     ) -> None:
+        """`round_trip` returns the usual round trip to a zone."""
         super().__init__(context)
         self._store = context.store
         self._digest = context.digest
@@ -63,7 +67,7 @@ class Replicas(Component):
         self._own = own
         self.absent_owners = absent_owners
         self._rumor_limit = rumor_limit(context)
-        self._gaps = ReorderBuffer(context)
+        self._gaps = ReorderBuffer(context, round_trip)
         self._unannounced = UnannouncedEpochs(context, broadcaster, merge=self.on_delta)
         self._heads = BoundedMap[str, tuple[Head, bytes]](_HEADS_LIMIT)
         # By owner: the head for which there was no room, and when.
@@ -91,14 +95,22 @@ class Replicas(Component):
             return self._unannounced.wait(PendingDelta(delta, payload, source), now)
         outcome = self._merge(delta, now)
         if outcome is None:
-            return self._gaps.wait(PendingDelta(delta, payload, source), now)
+            if not self._gaps.keep(PendingDelta(delta, payload, source), now):
+                return Outcome.DECLINED
+            self._forward(delta, payload, source, now, in_digest=False)
+            return Outcome.UNCHANGED
         if outcome is Outcome.CHANGED:
-            key = ("delta", delta.owner, delta.since)
-            self._broadcaster.broadcast(
-                REGISTRY, key, payload, delta.owner, source, now, is_direct=delta.is_direct
-            )
+            self._forward(delta, payload, source, now, in_digest=True)
             self._resume(delta.owner, now)
         return outcome
+
+    def _forward(
+        self, delta: Delta, payload: bytes, source: str, now: float, *, in_digest: bool
+    ) -> None:
+        self._broadcaster.broadcast(
+            REGISTRY, ("delta", delta.owner, delta.since), payload, delta.owner, source, now,
+            in_digest=in_digest, is_direct=delta.is_direct,
+        )  # fmt: skip
 
     def on_head(self, head: Head, payload: bytes, source: str, now: float) -> Outcome:
         """Handle an announced version; fetch the part if the replica is older."""
@@ -371,8 +383,8 @@ class Replicas(Component):
 
     def _resume(self, owner: str, now: float) -> None:
         """Merge the deltas that waited for the one that has just arrived."""
-        for waiting in self._gaps.end(owner):
-            self.on_delta(waiting.delta, waiting.payload, waiting.source, now)
+        for delta in self._gaps.release(owner, self._store.parts[owner].head, now):
+            self._merge(delta, now)
 
     def _caught_up(self, owner: str, now: float) -> None:
         """After a change was fetched, pass on its head, and merge the deltas that waited for it."""

@@ -40,7 +40,14 @@ class Holder(Stage):
         self.local = LocalState(
             self.context, self.broadcaster, overtaken=lambda epoch, _: self.overtaken.append(epoch)
         )
-        self.replicas = Replicas(self.context, self.broadcaster, self.local, AbsentOwners(), NOW)
+        self.replicas = Replicas(
+            self.context,
+            self.broadcaster,
+            self.local,
+            AbsentOwners(),
+            NOW,
+            round_trip=lambda _: 0.0,
+        )
         self.known, self.wanted = self.record("part_known"), self.record("part_wanted")
         self.put("x")
 
@@ -110,14 +117,14 @@ def test_a_replica_is_a_state_of_its_owner_and_events_describe_each_change(seed)
         assert peer.replicas.known_head("x") == head
 
 
-def test_a_new_delta_is_passed_on_as_it_came_and_then_those_that_waited_for_it():
+def test_a_new_delta_is_passed_on_as_it_came_even_if_it_has_to_wait():
     peer = Holder()
     first = encode_delta("x", EPOCH, 0, [("00", b"ab")], *DIRECT)
     outcomes = [peer.hear(payload) for payload in (_step(1), first, first, _step(0, EPOCH - 1))]
     assert outcomes == [UNCHANGED, CHANGED, UNCHANGED, UNCHANGED]
     assert peer.rumors() == [
+        Rumor(_step(1), "x", "teller", in_digest=False),
         Rumor(first, "x", "teller", is_direct=True),
-        Rumor(_step(1), "x", "teller"),
     ]
     assert peer.metric("waiting_deltas") == 0
     peer.hear(_step(3), "another")
@@ -133,10 +140,11 @@ def test_a_head_is_passed_on_once_its_version_is_here(way):
     assert (peer.known, peer.wanted) == ([("x", (EPOCH, 3), "teller", NOW)], [("x", "teller", NOW)])
     peer.hear(_step(3))
     peer.offer(way, 2)
-    assert (peer.replicas.announced, peer.rumors()) == (["x"], [])
+    assert peer.replicas.announced == ["x"]
+    assert [rumor.payload for rumor in peer.rumors()] == [_step(3)]
     peer.offer(way, 3)
     peer.hear(head)
-    assert [rumor.payload for rumor in peer.rumors()] == [head, _step(3)]
+    assert [rumor.payload for rumor in peer.rumors()] == [head]
     assert (peer.replicas.announced, len(peer.wanted)) == ([], 1)
 
 

@@ -107,22 +107,22 @@ def test_a_gap_that_stays_is_fetched_from_the_teller() -> None:
     bench.run(0.151)
     [call] = bench.calls("fetch")
     assert (call.purpose, call.address) == ("fetch", bench.core.members["u"].address)
-    assert bench.counts("gaps", "waiting_deltas") == (1, 0)
+    assert bench.counts("gaps", "waiting_deltas") == (1, 2)
     assert _holds(bench) == (0, {})
 
 
 def test_what_waits_is_bounded() -> None:
-    """At most 16 deltas of an owner wait, and those of 256 owners; more are refused and counted."""
+    """The deltas of at most 256 owners wait; more are refused and counted."""
     bench = _bench()
     for number in range(1, 19):
         bench.hear("t", updates=[delta("o", number, ("k", bytes([number])))])
-    assert bench.counts("waiting_deltas", "refused_waiting") == (16, 0)
+    assert bench.counts("waiting_deltas", "refused_waiting") == (18, 0)
     for number in range(255):
         bench.hear("t", updates=[delta(f"o{number}", 1, ("k", b"v"))])
-    assert bench.counts("waiting_deltas", "refused_waiting") == (271, 0)
+    assert bench.counts("waiting_deltas", "refused_waiting") == (273, 0)
     bench.hear("t", updates=[delta("one-more", 1, ("k", b"v"))])
-    assert bench.counts("waiting_deltas", "refused_waiting") == (271, 1)
-    bench.run(0.2)
+    assert bench.counts("waiting_deltas", "refused_waiting") == (273, 1)
+    bench.run(1.2)
     assert bench.counts("waiting_deltas") == (0,)
 
 

@@ -56,7 +56,7 @@ def _holding(**heads: tuple[int, int]) -> tuple[Context, HeadComparison]:
     peer = context()
     spread = Broadcaster(peer)
     own = LocalState(peer, spread, overtaken=lambda epoch, now: None)
-    replicas = Replicas(peer, spread, own, AbsentOwners(), NOW)
+    replicas = Replicas(peer, spread, own, AbsentOwners(), NOW, round_trip=lambda _: 0.0)
     for owner, (epoch, version) in heads.items():
         part = peer.store.open(owner, epoch)
         peer.store.append(part, [("k", b"v")] * version)
@@ -71,7 +71,7 @@ def test_the_smallest_parts_come_in_a_small_frame_of_their_own() -> None:
     spread = Broadcaster(peer)
     own = LocalState(peer, spread, overtaken=lambda epoch, now: None)
     told: list[Frame] = []
-    replicas = Replicas(peer, spread, own, AbsentOwners(), NOW)
+    replicas = Replicas(peer, spread, own, AbsentOwners(), NOW, round_trip=lambda _: 0.0)
     exchange = PartExchange(peer, replicas, UnfinishedSnapshots(peer), told.extend)
     exchange.give([(owner, 0, 0) for owner in ("larger", "small", "large", "other")], NOW)
     owners = [

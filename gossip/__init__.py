@@ -166,6 +166,7 @@ if TYPE_CHECKING:
         key_remedy as key_remedy,
     )
     from .join import SplitFailure as SplitFailure, SplitProgress as SplitProgress
+    from .membership import Quorum as Quorum
     from .messages import MARK_SIZE as MARK_SIZE
     from .replication import RecordTooLarge as RecordTooLarge, WriteAck as WriteAck
     from .sync import QuestionCall as QuestionCall
@@ -176,6 +177,7 @@ else:
         "_runner": "Follower Observer Runner",
         "admission": "Absence EarlierMesh Resolved",
         "context": "EPOCH_REACH FRAME_LIMIT REFUSAL CatchUp Exchange is_mass_loss",
+        "membership": "Quorum",
         "messages": "MARK_SIZE",
         "join": "SplitProgress SplitFailure",
         "replication": "WriteAck RecordTooLarge",

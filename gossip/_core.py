@@ -567,12 +567,16 @@ class Gossip:
         """Set whether this peer's disk has instances of owners that may still start."""
         self._components.late_owners.announce(now, awaits=awaits)
 
-    def warn_newcomers(self, lost: int, names: Collection[str]) -> None:
+    def warn_newcomers(
+        self, lost: int, names: Collection[str], vacant_hosts: Collection[str] = ()
+    ) -> None:
         """Set how many members this peer has lost, in case it is cut off, and their names.
 
         Peers that join through it get with `Joined` how many are still lost after they have come.
+        A new peer on one of `vacant_hosts` succeeds one of this side, and replaces no lost member.
         """
-        self._components.admission.lost, self._components.admission.lost_names = lost, names
+        admission = self._components.admission
+        admission.lost, admission.lost_names, admission.vacant_hosts = lost, names, vacant_hosts
         self.quorum.suspect_partition(lost > 0)
 
     def preserve_lost_members(self, seconds: float) -> None:

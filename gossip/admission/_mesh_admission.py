@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Protocol, assert_never
 
 from gossamer.gossip.context import Component, Context, Purpose
+from gossamer.gossip.membership import Quorum
 from gossamer.gossip.messages import Busy, Denial, Denied, EpochRefused, Greeting, Meeting
 from gossamer.gossip.state import Address, MemberUpdate, MeshChanged, StrangeMeshMet
 from gossamer.gossip.util import BoundedMap
@@ -62,10 +63,12 @@ class MeshAdmission(Component):
         mesh_ids: MeshIds,
         seeds: Seeds,
         visits: MeshVisits,
+        quorum: Quorum,
         now: float,
     ) -> None:
         super().__init__(context)
         self._handshake = handshake
+        self._quorum = quorum
         self._mesh_ids = mesh_ids
         self._seeds = seeds
         self._visits = visits
@@ -74,7 +77,11 @@ class MeshAdmission(Component):
         self.lost = 0
         """From how many lost members this peer may be cut off; newcomers receive this number."""
         self.lost_names: Collection[str] = ()
-        """If one of these members returns, this peer is not cut off."""
+        """If one of these members returns, and a quorum with it, this peer is not cut off."""
+        self.vacant_hosts: Collection[str] = ()
+        """Where members of this side have ended since, so that a new peer there replaces none."""
+        self.replaced_seeds = set[Address]()
+        """The seeds that were lost with the others, and at which a new peer has responded."""
         # The current exchanges, and some that have ended.
         self._meetings: list[Encounter] = []
         self._strangers = BoundedMap[Address, float](_STRANGERS_LIMIT)
@@ -131,10 +138,13 @@ class MeshAdmission(Component):
         there = (row.name for row in self._table if row.address == exchange.address)
         name = name or next(there, "")
         is_seed = exchange.purpose == "heal" and self._seeds.is_configured(exchange.address)
-        if is_seed or name in self.lost_names:
+        has_quorum = self._quorum.attendance(name).has_quorum
+        is_back = is_seed or name in self.lost_names
+        if (is_back and has_quorum) or exchange.address in self.replaced_seeds:
             return 0
         is_member = name in rows and rows[name].status.living
-        return self.lost if is_member else self.lost - 1
+        is_successor = exchange.address[0] in self.vacant_hosts and not has_quorum
+        return self.lost if is_member or is_successor else self.lost - 1
 
     def meet(self, exchange: Encounter, now: float) -> bool:
         """Note that this peer is about to exchange state with an admitted peer.

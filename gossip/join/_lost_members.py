@@ -7,6 +7,8 @@
 Neither applies while the recent deaths are a mass loss by themselves: that may be a new partition.
 Giving up ends `loss` at all peers of the side. It changes no votes, and healing continues.
 
+A peer also ends its own `loss` when it meets a new peer at a seed that was lost with the others.
+
 Example: docs/explanation/rules-by-example.md#the-end-of-loss
 """
 
@@ -15,7 +17,7 @@ from math import inf
 from gossamer.gossip.admission import MeshAdmission, Seeds
 from gossamer.gossip.context import Component, Context, is_mass_loss
 from gossamer.gossip.membership import Membership
-from gossamer.gossip.state import LostMembersReplaced
+from gossamer.gossip.state import Address, LostMembersReplaced
 
 # In seconds.
 _REPLACED_AFTER = 900.0
@@ -43,6 +45,7 @@ class LostMembers(Component):
         """Apply the rules; call it once a period."""
         if not self._admission.lost:
             self._loss_began_at = inf
+            self._admission.replaced_seeds.clear()
             return
         self._loss_began_at = min(self._loss_began_at, now)
         if now < self._next_review:
@@ -52,6 +55,24 @@ class LostMembers(Component):
             self._events.append(LostMembersReplaced(seed))
         elif self._has_preservation_ended(now) and self._is_main_side():
             self._events.append(LostMembersReplaced(None))
+
+    def note_response(self, name: str, address: Address) -> None:
+        """Note whether the peer that responds at a seed shows that the lost members are gone."""
+        self._admission.replaced_seeds.discard(address)
+        is_new_seed = name not in self._table.rows and self._seeds.is_configured(address)
+        if self._admission.lost and is_new_seed and self._was_behind_cut(address):
+            self._admission.replaced_seeds.add(address)
+
+    def _was_behind_cut(self, address: Address) -> bool:
+        """Whether the peers at an address were lost together with all others."""
+        names = self._admission.lost_names
+        former = [row for row in self._table if row.address == address]
+        # The peers of a web server have new names after each start.
+        if any(row.name not in names or row.about.server for row in former):
+            return False
+        lost = [*filter(None, map(self._table.get, names))]
+        first_death = min((row.since for row in lost), default=inf)
+        return all(row.heard < first_death for row in lost)
 
     def _name_that_replaced(self, now: float) -> str | None:
         recent = self._lost_after(now - _REPLACED_AFTER)

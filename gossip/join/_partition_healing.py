@@ -142,6 +142,7 @@ class PartitionHealing(Component):
             return
         if address == self._reviewer:
             self._reviewer = None
+        self.lost_members.note_response(source, address)
         if len(self._table.dead) < 2 or not self._joining.exchanged:
             self._exchanges.start_sync("heal", address, now)
         elif not self._awaiting_return:
@@ -194,7 +195,8 @@ class PartitionHealing(Component):
         is_sibling = row is not None and row.about.is_sibling_of(self._me)
         has_healed = exchange.purpose == "heal" and reason is None and not is_sibling
         if has_healed and self._seeds.is_configured(exchange.address):
-            self._events.append(SeedReturned(exchange.address))
+            is_replaced = exchange.address in self._admission.replaced_seeds
+            self._events.append(SeedReturned(exchange.address, is_replaced))
         if exchange.purpose == "heal" and reason is not None and exchange.retry_after is not None:
             address = exchange.address
 

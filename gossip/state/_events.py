@@ -429,6 +429,8 @@ class SeedReturned:
     """This peer exchanged state through a seed at which it knew no living member."""
 
     address: Address
+    is_replaced: bool = False
+    """Whether a new peer has taken the place of one that was lost together with many others."""
 
 
 @slotted

@@ -34,6 +34,7 @@ from gossamer.gossip import (
     MeshLeft,
     OwnerState,
     PartChanged,
+    Quorum,
     Reason,
     Status,
 )
@@ -300,6 +301,11 @@ class RestoredMesh:
         return LayeredMapping(known, self._parts) if self._parts else known
 
     @property
+    def quorum(self) -> Quorum:
+        """Which members count towards a majority."""
+        return self._gossip.quorum
+
+    @property
     def joined(self) -> bool:
         """Whether the core has received the state of a mesh, or has begun one."""
         return self._gossip.joined and not (self._delays_join and self._members)
@@ -335,9 +341,11 @@ class RestoredMesh:
         """Set the reason why keys would be lost if this peer stops."""
         self._gossip.doubt_keys(reason)
 
-    def warn_newcomers(self, lost: int, names: Collection[str]) -> None:
+    def warn_newcomers(
+        self, lost: int, names: Collection[str], vacant_hosts: Collection[str] = ()
+    ) -> None:
         """Set the lost members that this peer reports to newcomers."""
-        self._gossip.warn_newcomers(lost, names)
+        self._gossip.warn_newcomers(lost, names, vacant_hosts)
 
     def renew(self, owner: str, mark: bytes, within: float, now: float) -> None:
         """Notify another owner that a lease was renewed here."""

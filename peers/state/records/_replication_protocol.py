@@ -1,11 +1,14 @@
 """Replication: the protocol through which registry and key-value store use the gossip core."""
 
 from collections.abc import Collection, Mapping
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from gossamer.gossip import Address, Member, OwnerState, Reason
 
 from ._stamps import SharedClock
+
+if TYPE_CHECKING:
+    from gossamer.gossip import Quorum
 
 
 class MemberFromDisk(Member):
@@ -60,6 +63,11 @@ class Replication(Protocol):
         ...
 
     @property
+    def quorum(self) -> "Quorum":
+        """Which members count towards a majority."""
+        ...
+
+    @property
     def joined(self) -> bool:
         """Whether the core has received the state of a mesh, or has begun one."""
         ...
@@ -89,10 +97,12 @@ class Replication(Protocol):
         """Remove a record; return whether there was one."""
         ...
 
-    def warn_newcomers(self, lost: int, names: Collection[str]) -> None:
+    def warn_newcomers(
+        self, lost: int, names: Collection[str], vacant_hosts: Collection[str] = ()
+    ) -> None:
         """Set the number of members from which this peer may be cut off, and their names.
 
-        Peers that join through this one receive the number.
+        Peers that join through this one receive the number. One on a vacant host replaces none.
         """
         ...
 

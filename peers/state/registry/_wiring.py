@@ -11,7 +11,6 @@ from gossamer.gossip import (
     LeasesRenewed,
     LossInherited,
     LostMembersReplaced,
-    Member,
     MemberFailed,
     MemberForgotten,
     MemberJoined,
@@ -38,7 +37,6 @@ from gossamer.peers.model import (
     Instance,
     RegistryConfig,
     has_effect,
-    is_generated_name,
 )
 from gossamer.peers.state.records import (
     ACCEPTANCES,
@@ -66,10 +64,10 @@ from gossamer.peers.state.registry.losses import (
     AcceptedLosses,
     LossReports,
     LostServices,
+    PartitionSigns,
     PreservedInstances,
     SelfPreservation,
     SettledDeaths,
-    SuspectedPartition,
 )
 from gossamer.peers.state.registry.ownership import (
     AddressContests,
@@ -158,7 +156,8 @@ class RegistryObjects:
         self.preservation = SelfPreservation(config)
         for member in living.values():
             self.preservation.lived(member.name, member.since, member.zone, member.address)
-        self.partition = SuspectedPartition(living, self._is_sibling)
+        self.partition_signs = PartitionSigns(mesh, living, self._has_instances)
+        self.partition = self.partition_signs.partition
         self.acceptances = AcceptedLosses(mesh, self.preservation, self.partition)
         self.lost_services = LostServices(mesh, self._is_listed)
         self.loss_reports = LossReports(mesh, self.lost_services)
@@ -272,9 +271,8 @@ class RegistryObjects:
             self.tombstones.note_removal(subject, repeat.stamp, None, now)
         self.view.update(subject, now)
 
-    def _is_sibling(self, name: str) -> bool:
-        member = self.mesh.members.get(name)
-        return member is not None and member.about.is_sibling_of(self.mesh)
+    def _has_instances(self, owner: str) -> bool:
+        return bool(self.view.instances_of(owner))
 
     def _is_listed(self, service: str) -> bool:
         return service in self.view.services.snapshots
@@ -327,7 +325,7 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
         case RenewalsHeard():
             inside.heartbeats.acknowledge(event)
         case SeedReturned():
-            inside.partition.end()
+            inside.partition_signs.seed_returned(event)
             inside.readiness.reconnected(now)
         case LostMembersReplaced():
             _accept_replacement(inside, now)
@@ -356,6 +354,7 @@ def update_reasons(inside: RegistryObjects, now: float, *, of_core: bool = True)
     """Update the reasons why answers may be out of date; `of_core` includes those of the core."""
     if of_core:
         inside.reasons = inside.mesh.reasons
+        inside.partition.review_quorum()
     reasons, partition = inside.reasons, inside.partition.reason
     is_loss = has_effect(reasons, Effect.MAYBE_PARTITIONED)
     if partition is not None and not is_loss:
@@ -365,7 +364,7 @@ def update_reasons(inside: RegistryObjects, now: float, *, of_core: bool = True)
     if inside.view.services.set_reasons(inside.readiness.reasons + reasons):
         inside.subscriptions.notify_unknown()
     inside.preservation.set_mesh_doubt(is_loss or partition is not None, now)
-    inside.mesh.warn_newcomers(inside.partition.lost, inside.partition.names)
+    inside.partition_signs.warn_newcomers()
 
 
 def _member_of(event: Event) -> str | None:
@@ -389,7 +388,7 @@ def _update_losses(inside: RegistryObjects, event: Event, name: str, now: float)
     if type(event) is MemberFailed:
         inside.preservation.place_self(inside.zone, inside.mesh.address, now)
     _update_preservation(event, inside.preservation, now)
-    _update_partition(event, inside, now)
+    inside.partition_signs.member_changed(event, now)
     inside.view.reader.read_own(inside.acceptances.handle(event, name, now), now)
     inside.loss_reports.members_changed(now)
     inside.settled_deaths.member_changed(name, now)
@@ -399,25 +398,14 @@ def _update_losses(inside: RegistryObjects, event: Event, name: str, now: float)
         inside.lost_services.heard_again(event.member, now)
 
 
-def _lists_lost_sibling(inside: RegistryObjects) -> bool:
-    dead = (member for member in inside.mesh.members.values() if member.status is Status.DEAD)
-    return any(not member.definite and member.about.is_sibling_of(inside.mesh) for member in dead)
-
-
 def _inherit_losses(inside: RegistryObjects, event: Joined | LossInherited, now: float) -> None:
     """Take over the losses of the mesh, if it may be cut off or this peer shows its disk."""
-    lost = event.lost
-    if lost and isinstance(event, Joined) and _lists_lost_sibling(inside):
-        lost = 0  # that side had lost this peer's own server, and has just found it again
-    if not lost and not has_effect(inside.mesh.reasons, Effect.FROM_DISK):
+    is_cut_off = inside.partition_signs.inherit(event, now)
+    if not is_cut_off and not has_effect(inside.mesh.reasons, Effect.FROM_DISK):
         return
     members = [x for x in inside.mesh.members.values() if not isinstance(x, MemberFromDisk)]
-    if lost:
-        gone = [each for each in members if each.status is Status.DEAD]
-        gone.sort(key=lambda each: each.since, reverse=True)
-        inside.partition.inherit(lost, [each.name for each in gone], inside.mesh.clock.time(now))
     inside.preservation.place_self(inside.zone, inside.mesh.address, now)
-    for name in inside.preservation.inherit(members, now, is_cut_off=bool(lost)):
+    for name in inside.preservation.inherit(members, now, is_cut_off=is_cut_off):
         inside.acceptances.lost(name, now)
         inside.view.reader.member_changed(name, now)  # its part may have come before its death
 
@@ -455,36 +443,3 @@ def _update_preservation(event: Event, preservation: SelfPreservation, now: floa
                 preservation.suspected(member.name, now, member.zone, member.address)
         case MemberForgotten(name):
             preservation.forgotten(name, now)
-
-
-def _siblings_of(member: Member, inside: RegistryObjects) -> list[str]:
-    """Return the peers of a member's web server, if they can matter for a loss."""
-    if not (inside.partition.names and member.about.server):
-        return []
-    members = inside.mesh.members.values()
-    return [other.name for other in members if other.about.is_sibling_of(member.about)]
-
-
-def _is_sign_of_life(member: Member, inside: RegistryObjects) -> bool:
-    # A new worker learns of members behind the cut from its siblings' suspicions.
-    if member.status is Status.SUSPECT and inside.partition.reason:
-        return not inside.mesh.server
-    return member.status.living
-
-
-def _update_partition(event: Event, inside: RegistryObjects, now: float) -> None:
-    """Pass an event of a member to the suspicion of a partition."""
-    match event:
-        case MemberFailed(member, _, definite):
-            name, time_ms = member.name, inside.mesh.clock.time(now)
-            is_job = is_generated_name(name) and not inside.view.instances_of(name)
-            inside.partition.failed(name, definite, now, time_ms, is_job=is_job)
-        case MemberSuspected(member):
-            inside.partition.suspected(member.name)
-        case MemberLeft(member):
-            inside.partition.ended(member.name)
-        case MemberReturned(member) | MemberJoined(member) | MemberUpdated(member):
-            if _is_sign_of_life(member, inside):
-                inside.partition.lives(member.name, _siblings_of(member, inside))
-        case MemberForgotten(name):
-            inside.partition.forgotten(name)

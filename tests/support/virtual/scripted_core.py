@@ -6,6 +6,7 @@ It shows what a mesh seldom produces on request: any record, in any order, at an
 from contextlib import contextmanager
 from dataclasses import replace
 from math import inf
+from types import SimpleNamespace
 
 from gossamer.gossip import (
     Member,
@@ -20,6 +21,7 @@ from gossamer.gossip import (
     Status,
     state as member_state,
 )
+from gossamer.gossip.membership._quorum import Votes
 from gossamer.peers.model import Override
 from gossamer.peers.state.records import (
     MemberFromDisk,
@@ -127,6 +129,7 @@ class ScriptedCore:
     name = "me"
     address = "10.0.0.100", 7940
     server = 0
+    quorum = SimpleNamespace(attendance=lambda: Votes(1, 1), dead_voters={})
 
     def __init__(self):
         self.now, self.clock = START, ScriptedClock()
@@ -156,7 +159,7 @@ class ScriptedCore:
         self.part.append([(key, None)])
         return existed
 
-    def warn_newcomers(self, lost, names):
+    def warn_newcomers(self, lost, names, vacant_hosts):
         """There are no newcomers."""
 
     def renew(self, owner, mark, within, now):

@@ -3,13 +3,14 @@
 - `SelfPreservation` decides which dead owners keep their instances in lookups, because so many went
   missing together that the network may be at fault. `PreservedInstances` counts these instances.
 - `SuspectedPartition` gives the reason `loss` while this peer may be the one that is cut off.
-  `AcceptedLosses` replicates an operator's decision that ends both.
+  `PartitionSigns` informs it. `AcceptedLosses` replicates an operator's decision that ends both.
 - `LostServices` knows which services ended although nobody asked for that, for alerts.
   `LossReports` makes all peers agree on them. `FailedInstances` knows single instances.
 - `SettledDeaths` knows which dead members need no attention.
 
     _self_preservation  when a mass loss begins and ends
     _mass_loss          the suspected partition, accepted losses, and the preserved instances
+    _partition_signs    what the events of the core mean for the suspected partition
     _lost_services      the last ending of each service, and whether it is a loss
     _loss_reports       exchanges these endings after restarts and partitions
     _failed_instances   the instances that ended unasked in the last hour
@@ -22,7 +23,7 @@ from ._lost_services import LostServices as LostServices
 from ._mass_loss import (
     AcceptedLosses as AcceptedLosses,
     PreservedInstances as PreservedInstances,
-    SuspectedPartition as SuspectedPartition,
 )
+from ._partition_signs import PartitionSigns as PartitionSigns
 from ._self_preservation import SelfPreservation as SelfPreservation
 from ._settled_deaths import SettledDeaths as SettledDeaths

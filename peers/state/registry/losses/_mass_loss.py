@@ -6,6 +6,7 @@
 Example: docs/explanation/rules-by-example.md#the-end-of-loss
 """
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from math import inf
 
@@ -43,9 +44,11 @@ from ._self_preservation import SelfPreservation, accepted_name
 #
 # So lookups stay degraded until there is a sign that the partition is over:
 #
-# - one of the lost members is alive, or a new peer of a web server that was lost as a whole,
-# - a seed answers at an address where no living member was known,
-# - as many new members have joined as were lost, as when hosts are replaced under new names,
+# - this side has a quorum after a return: that of a lost member, of a web server that was lost as a
+#   whole, or of a seed. Without a quorum, they may only have been away from this side;
+# - a new peer has taken the place of a seed that was lost together with the others,
+# - as many new members have joined as were lost, as when hosts are replaced under new names.
+#   Without a quorum, the restarts and reloads of this side's own members do not count;
 # - after some time, the seeds show that they are gone (gossip/join/_lost_members.py),
 # - an operator has accepted the loss, or removed the lost members.
 #
@@ -69,8 +72,8 @@ _AT_ONCE = 10.0
 _REASON = Reason(
     "loss",
     compose(
-        "this peer may be cut off: it lost many members at the same time, and none is back; if they"
-        " are gone for good, run '",
+        "this peer may be cut off: it lost many members at the same time, and too few are back; if"
+        " they are gone for good, run '",
         the_command("accept-loss"),
         "'",
     ),
@@ -81,14 +84,22 @@ class SuspectedPartition:
     """Which members were lost together, and whether this peer may be cut off from them."""
 
     def __init__(
-        self, living: Iterable[str] = (), is_sibling: Callable[[str], bool] = lambda _: False
+        self,
+        living: Iterable[str] = (),
+        is_sibling: Callable[[str], bool] = lambda _: False,
+        has_quorum: Callable[[], bool] = lambda: True,
     ) -> None:
         """Start with the other living members."""
         self._living = set(living)
         self._is_sibling = is_sibling
+        self._has_quorum = has_quorum
         # The time of each loss, in the mesh's time.
         self._lost: dict[str, int] = {}
         self._newcomers: set[str] = set()
+        # By host: the members of this side that have ended since the first loss, and may restart.
+        self._vacancies = Counter[str]()
+        # Whether the suspicion ends as soon as this side has a quorum.
+        self._has_return = False
         # The current period begins with the first death after a quiet time; `_most` is the highest
         # number of living members in it.
         self._began = -inf
@@ -121,18 +132,44 @@ class SuspectedPartition:
         """The number of lost members in memory."""
         return len(self._lost)
 
-    def lives(self, name: str, its_siblings: Collection[str] = ()) -> None:
+    @property
+    def vacant_hosts(self) -> Collection[str]:
+        """The hosts on which a new peer only succeeds one of this side."""
+        return self._vacancies.keys()
+
+    def lives(self, name: str, its_siblings: Collection[str] = (), host: str = "") -> None:
         """Handle a member that is alive or suspect."""
         self._suspects.pop(name, None)
         if name in self._living:
             return
-        was_server_gone = self._living.isdisjoint(its_siblings)
+        living_siblings = self._living.intersection(its_siblings)
         self._living.add(name)
-        if name in self._lost or (was_server_gone and self._lost.keys() & its_siblings):
+        if not self._lost:
+            return
+        is_back = name in self._lost or (not living_siblings and self._lost.keys() & its_siblings)
+        if self._lost.pop(name, None) is None:
+            is_own = host in self._vacancies or bool(living_siblings - self._newcomers)
+            self._vacancies -= Counter([host])
+            if not self._is_sibling(name) and (not is_own or self._has_quorum()):
+                self._newcomers.add(name)
+        self._compare()
+        if is_back:
+            self.note_return()
+
+    def note_return(self) -> None:
+        """End the suspicion now, or as soon as this side has a quorum."""
+        self._has_return = bool(self._lost)
+        self.review_quorum()
+
+    def review_quorum(self) -> None:
+        """Handle a possible change of the votes."""
+        if self._has_return and self._has_quorum():
             self.end()
-        elif self._lost and not self._is_sibling(name):
-            self._newcomers.add(name)
-            self._compare()
+
+    def vacate(self, name: str, host: str) -> None:
+        """Handle a member that is about to count as left, or as dead on evidence."""
+        if self._lost and name in self._living and name not in self._newcomers:
+            self._vacancies[host] += 1
 
     def suspected(self, name: str) -> None:
         """Handle a member that does not answer."""
@@ -166,7 +203,7 @@ class SuspectedPartition:
             self._lose(name, time_ms)
 
     def _lose(self, name: str, time_ms: int) -> None:
-        self._lost[name] = time_ms
+        self._lost[name], self._has_return = time_ms, False
         self._update_suspicion()
 
     def inherit(self, lost: int, dead: Sequence[str], time_ms: int) -> None:
@@ -232,6 +269,8 @@ class SuspectedPartition:
             return
         self._lost.clear()
         self._newcomers.clear()
+        self._vacancies.clear()
+        self._has_return = False
         if self._is_likely:
             # Later losses are compared with the present number of members.
             self._is_likely, self._began = False, -inf

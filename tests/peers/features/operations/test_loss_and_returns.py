@@ -1,0 +1,168 @@
+"""`loss` lasts on a side without a quorum, whoever returns to it; a restored quorum ends it."""
+
+import random
+
+import pytest
+import trio
+from real.needed import sampled
+from virtual.web_servers import Server, marks, open_server_town
+from virtual.whole_peers import alive, open_town, schedule_by_seed, until, vanish
+
+from gossamer.simulations import Loss
+
+pytestmark = pytest.mark.long
+
+# In seconds: long enough for the others to declare a silent host dead.
+OUTAGE = 20
+
+
+class Host:
+    """A host with one peer, which has a given name or a new one at each start."""
+
+    def __init__(self, town, number, seeds, rng, data_dir=None):
+        self.ip, self.peers = f"10.0.0.{number}", []
+        self._town, self._number, self._seeds, self._rng = town, number, seeds, rng
+        self._data_dir = data_dir
+        self._has_name = data_dir is not None or rng.random() < 0.5
+
+    async def start(self):
+        suffix = "" if self._has_name else f"-{self._rng.getrandbits(32):08x}"
+        settings = {"bind": f"{self.ip}:7941", "join": self._seeds, "data_dir": self._data_dir}
+        name = f"p{self._number}{suffix}"
+        self.peers = [await self._town.start(self._number, name=name, **settings)]
+
+    async def reload(self):
+        await self.restart()
+
+    async def flap(self):
+        guard = self._town.network.fabric.add(Loss(1.0, [self.ip]))
+        await trio.sleep(OUTAGE)
+        guard.remove()
+
+    async def restart(self):
+        while self.peers:
+            await self.peers.pop().leave()
+        await self.start()
+
+    async def crash(self):
+        while self.peers:
+            self.peers.pop().abort()
+        await trio.sleep(OUTAGE)
+        await self.start()
+
+    def power_off(self):
+        while self.peers:
+            vanish(self._town.network, self.peers.pop())
+
+    async def reboot(self):
+        self.power_off()
+        await trio.sleep(OUTAGE)
+        self._town.network.fabric.power_on(self.ip)
+        await self.start()
+
+
+class ServerHost(Host):
+    """A host with a web server of two workers."""
+
+    async def start(self):
+        self._server = await Server(self._town, self._number, self._seeds, self._rng).start(2)
+        self.peers = self._server.peers
+
+    async def reload(self):
+        await self._server.reload()
+        await self._server.take_seed_port()
+        self.peers = self._server.peers
+
+
+RETURNS = ["flap", "restart", "crash", "reboot", "reload"]
+
+
+@pytest.mark.parametrize("seed", sampled(range(40), in_ci=range(3)))
+async def test_a_side_without_a_quorum_stays_marked_until_the_healing(
+    seed, tmp_path, monkeypatch, autojump_clock
+):
+    async def start(host):
+        await host.start()
+        await trio.sleep(1)
+
+    def peers_of(hosts):
+        return [peer for host in hosts for peer in host.peers]
+
+    async def assert_marked():
+        await until(lambda: all(alive(peer) == len(peers_of(near)) for peer in peers_of(near)), 90)
+        await trio.sleep(6)
+        for peer in peers_of(near):
+            assert "loss" in marks(peer), (peer.name, history)
+
+    schedule_by_seed(monkeypatch, seed)
+    rng, history = random.Random(seed), []
+    async with open_server_town(seed) as town:
+        kind = rng.choice([Host, ServerHost])
+        # A web server that restarts as the only seed of its side begins a mesh of its own.
+        own_seeds = rng.choice([(), (8,), (8, 9), (7, 9) if kind is ServerHost else (9,)])
+        seeds = [f"10.0.0.{host}:7941" for host in (1, *own_seeds)]
+        near = [
+            Host(town, 7, seeds, rng),
+            Host(town, 8, seeds, rng, tmp_path if rng.random() < 0.3 else None),
+            kind(town, 9, seeds, rng),
+        ]
+        far = [Host(town, n, seeds, rng) for n in range(1, 7 if kind is ServerHost else 5)]
+        for host in (*far, *near):
+            await start(host)
+        await trio.sleep(10)
+        if was_down := own_seeds and rng.random() < 0.3:
+            near[-1].power_off()
+        town.network.cut([host.ip for host in near], [host.ip for host in far])
+        await trio.sleep(2 * OUTAGE)
+        if was_down:
+            history.append("was down")
+            await near[-1].reboot()
+        await assert_marked()
+        # A peer that restarts needs a seed to find its side again.
+        for step in rng.sample(RETURNS, 3) if own_seeds else ["flap", "flap"]:
+            host = rng.choice(near[1:])
+            history.append((step, host.ip))
+            await getattr(host, step)()
+            await assert_marked()
+        town.network.heal()
+        peers = peers_of([*far, *near])
+        await until(lambda: not any(map(marks, peers)), 60, interval=1)
+        assert all(alive(peer) == len(peers) for peer in peers)
+
+
+@pytest.mark.parametrize(("near", "far", "dying"), [(1, 1, 0), (2, 2, 0), (2, 2, 1), (2, 5, 3)])
+async def test_a_healing_that_restores_a_quorum_clears_every_side(near, far, dying, autojump_clock):
+    async with open_town() as town:
+        peers = await town.start_many(near + far)
+        hosts = [peer.address[0] for peer in peers]
+        await trio.sleep(125)
+        town.network.cut(hosts[:near], hosts[near:])
+        await trio.sleep(2 * OUTAGE)
+        assert all("loss" in marks(peer) for peer in peers[:near])
+        for _ in range(dying):
+            vanish(town.network, peers.pop())
+        await trio.sleep(2 * OUTAGE)
+        town.network.heal()
+        await until(lambda: not any(map(marks, peers)), 60, interval=1)
+
+
+@pytest.mark.parametrize("seed", sampled(range(10), in_ci=[0]))
+@pytest.mark.parametrize(("returning", "is_marked"), [(2, True), (3, False), (6, False)])
+async def test_hosts_that_boot_together_all_judge_alike(
+    returning, is_marked, seed, monkeypatch, autojump_clock
+):
+    """The survivor greets each of them before it knows that the others are back."""
+    schedule_by_seed(monkeypatch, seed)
+    async with open_town(seed) as town:
+        survivor, *others = await town.start_many(7)
+        await trio.sleep(10)
+        for peer in others:
+            vanish(town.network, peer)
+        await until(lambda: survivor.info().members["dead"] == len(others), 600, interval=1)
+        async with trio.open_nursery() as nursery:
+            for number in range(2, 2 + returning):
+                town.network.fabric.power_on(f"10.0.0.{number}")
+                nursery.start_soon(town.start, number)
+        await trio.sleep(2 * OUTAGE)
+        peers = [survivor, *town.peers[-returning:]]
+        assert [marks(peer) for peer in peers] == [{"loss"} if is_marked else set()] * len(peers)

@@ -153,6 +153,29 @@ def burst_fanout(config: GossipConfig, members: int) -> int:
     return config.tree_arity + 1 if members <= _SMALL_MESH else _LARGE_FANOUT
 
 
+class Activity:
+    """Whether a peer has updates to pass on only occasionally, or in every `interval`."""
+
+    def __init__(self, interval: float) -> None:
+        self._interval = interval
+        self._began_at = self._updated_at = -inf
+
+    def note(self, now: float) -> None:
+        """Note an update."""
+        if self.is_idle(now):
+            self._began_at = now
+        self._updated_at = now
+
+    def is_idle(self, now: float) -> bool:
+        """Whether there was no update for an interval."""
+        return now >= self._updated_at + self._interval
+
+    @property
+    def is_steady(self) -> bool:
+        """Whether the latest updates have gone on for longer than an interval."""
+        return self._updated_at > self._began_at + self._interval
+
+
 class Broadcaster(Component):
     """Sends datagrams, fills them with rumors, and passes on updates that are new to this peer."""
 
@@ -181,10 +204,7 @@ class Broadcaster(Component):
         """From when on `Gossip.take_output` sends the new updates; infinity if there are none."""
         self.flushed_at = float("-inf")
         """When new updates were last sent."""
-        # When this peer last had an update to pass on.
-        self._updated_at = -inf
-        # Since when it has had one in every `gossip_interval`.
-        self._busy_since = -inf
+        self._activity = Activity(context.config.gossip_interval)
         self._pause = context.config.gather
         # The number of living members to which the limits of the lanes belong.
         self._adapted_to = 0
@@ -207,11 +227,9 @@ class Broadcaster(Component):
 
     def may_send_directly(self, now: float) -> bool:
         """Whether an own change can go to all members; frequent ones are cheaper in batches."""
+        is_occasional = self._activity.is_idle(now)
         has_zones = self._zones.have_tree
-        return self._is_idle(now) and self._direct.is_usable and not has_zones and self._reaches_all
-
-    def _is_idle(self, now: float) -> bool:
-        return now >= self._updated_at + self._config.gossip_interval
+        return is_occasional and self._direct.is_usable and not has_zones and self._reaches_all
 
     @property
     def has_storm(self) -> bool:
@@ -270,9 +288,7 @@ class Broadcaster(Component):
         if self.muted and origin != self._me.name:
             return
         rumor = Rumor(key, payload, origin, received_from, now if in_digest else inf)
-        if self._is_idle(now):
-            self._busy_since = now
-        self._updated_at = now
+        self._activity.note(now)
         lane = self._lane[kind]
         if is_direct and self._direct.is_usable:
             self._direct.deliver(rumor, now)
@@ -340,8 +356,7 @@ class Broadcaster(Component):
         about_members = sum(lane is self._membership for lane, _ in fresh)
         if about_members >= (_POURING if is_pouring else BURST):
             return True
-        is_steady = self._updated_at - self._busy_since > self._config.gossip_interval
-        return len(fresh) >= (_STEADY_BURST if is_steady else BURST)
+        return len(fresh) >= (_STEADY_BURST if self._activity.is_steady else BURST)
 
     def _flush_apart(
         self, fresh: list[tuple[Lane, Rumor]], targets: Callable[[Rumor], list[str]]

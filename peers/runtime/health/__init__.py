@@ -36,7 +36,6 @@ from ._portable_check_rules import (
 from ._runner import (
     CheckedInstance as CheckedInstance,
     CheckStates as CheckStates,
-    CheckVerdict as CheckVerdict,
     follow as follow,
     gravest as gravest,
 )
@@ -44,6 +43,7 @@ from ._scheduler import (
     CheckScheduler as CheckScheduler,
     KeptDefinitions as KeptDefinitions,
 )
+from ._verdict import CheckVerdict as CheckVerdict
 
 set_module(
     "gossamer",

@@ -560,6 +560,8 @@ def checks(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
         place = {"address": instance["address"], "port": instance["port"] or "none"}
         command = suggest("register", service, id=id, **place, check="CHECK")
         note(f"{service} {id} has no checks; add one with '{command}' and its other options.")
+        if instance.get("output"):  # `exec --http` runs its check itself
+            note(f"It reports {instance['own_status']}: {instance['output']}")
     for check in found["checks"]:
         if "since" in check:
             say(f"{check['name']}: {check['result']} since {moment(check['since'])}")

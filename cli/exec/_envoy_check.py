@@ -21,7 +21,14 @@ import trio
 
 from gossamer.cli.envoy.parts import Address
 from gossamer.peers.model import Check, CheckTarget, format_address, is_wildcard
-from gossamer.peers.runtime.health import CheckFailed, CheckWarning, GrpcCheck, HttpCheck, TcpCheck
+from gossamer.peers.runtime.health import (
+    CheckFailed,
+    CheckWarning,
+    CheckWrapper,
+    GrpcCheck,
+    HttpCheck,
+    TcpCheck,
+)
 
 from ._proxy_ports import ListedPorts, bind_port
 
@@ -55,7 +62,7 @@ class TlsHealth:
             self._is_offered = is_valid
 
 
-class ThroughEnvoy:
+class ThroughEnvoy(CheckWrapper):
     """Passes if the program is well, and callers reach it."""
 
     def __init__(
@@ -70,11 +77,13 @@ class ThroughEnvoy:
         tls: TlsHealth | None,
     ) -> None:
         """`port` is the program's main port, and `ports` are its named ones."""
-        self._check = check
+        self.check: Check = check
         self._port = port
         self._ports = ports
         self._inbound = inbound
         self._source_port = source_port
+        # A run with a late response may overlap with the next one.
+        self._using_source_port = trio.Lock()
         self._tls = tls
         self._forwarded_at = -inf
         self._is_at_port = (
@@ -89,9 +98,9 @@ class ThroughEnvoy:
         program = target._replace(address=_HOME, port=self._port, ip=None)
         await self._look_at_ports(target)
         at_home = {None, self._port, *self._ports.behind_envoy}
-        is_at_home = getattr(self._check, "port", None) in at_home
+        is_at_home = getattr(self.check, "port", None) in at_home
         try:
-            output = await self._check.run(program if is_at_home else target)
+            output = await self.check.run(program if is_at_home else target)
         except CheckWarning:
             await self._check_way(program, target)
             raise
@@ -118,7 +127,8 @@ class ThroughEnvoy:
         # Before the check's own time-out, which could not say who is silent.
         with trio.move_on_after(_time_left() * 0.9):
             try:
-                await self._reach(published)
+                async with self._using_source_port:
+                    await self._reach(published)
             except (OSError, trio.BrokenResourceError) as error:
                 cause = error.__cause__ or error
                 raise CheckFailed(

@@ -22,8 +22,8 @@ from gossamer.cli.common.output import note
 from gossamer.cli.common.suggestions import render_reason
 from gossamer.peers import KnownStatus
 from gossamer.peers.inputs import Json, routes
-from gossamer.peers.model import CheckState
-from gossamer.peers.runtime.health import CheckTarget, follow, gravest, read_plan
+from gossamer.peers.model import FAILOVER, CheckState, Instance
+from gossamer.peers.runtime.health import Census, CheckTarget, follow, gravest, read_plan
 
 from ._needed_services import InstanceAddress, missing
 from ._specs import CommandSpec
@@ -77,6 +77,8 @@ class RunningPeer:
         # The status of the command with its output, and the last one that the peer has received.
         self._said: tuple[KnownStatus, str] = "STARTING", ""
         self._sent: tuple[KnownStatus, str] = self._said
+        self._reporting = trio.Lock()
+        self._may_look_up = True
         self.target = CheckTarget("", spec.fields["port"])
 
     @property
@@ -141,8 +143,7 @@ class RunningPeer:
         if check is None:
             await self._say("UP", "")
             return
-        turns, rng = trio.CapacityLimiter(1), random.Random()
-        self.nursery.start_soon(partial(follow, self, check, turns=turns, rng=rng))
+        self.nursery.start_soon(partial(follow, self, check, rng=random.Random()))
 
     async def finish(self) -> None:
         """Do nothing: without an Envoy, no answer outlives the command."""
@@ -178,15 +179,35 @@ class RunningPeer:
         """Report a status; if the peer does not answer, the next heartbeat tries again."""
         await self._say(status, gravest(checks).output)
 
+    async def is_needed(self, *, with_failover: bool = False) -> bool:
+        """Return the result of `Census.needs`; False if the peer does not say."""
+        if not self._may_look_up:
+            return False
+        try:
+            local, failover = await self._census(), None
+            if with_failover:
+                with suppress(UserError):  # peers before 0.10.0 have no regions
+                    failover = await self._census(FAILOVER)
+        except click.ClickException as error:
+            # A token may allow only registrations, and the peer logs refusals.
+            self._may_look_up = not isinstance(error, UserError)
+            return False
+        return local.needs(self._names()[1], failover)
+
+    async def _census(self, region: str | None = None) -> Census:
+        line = routes.lookup(self._spec.service, all=True, portless=True, region=region)
+        return Census(map(Instance.from_json, (await self._ask(line))["instances"]))
+
     async def _say(self, status: KnownStatus, output: str) -> None:
         self._said = status, output
         with suppress(click.ClickException):
             await self._send_status()
 
     async def _send_status(self) -> None:
-        said = self._said
-        await self._ask(routes.report(*self._names()), {"status": said[0], "output": said[1]})
-        self._sent = said
+        async with self._reporting:  # an earlier status must not overtake a later one
+            said = self._said
+            await self._ask(routes.report(*self._names()), {"status": said[0], "output": said[1]})
+            self._sent = said
 
     async def beat(self) -> None:
         """Renew the lease until the command is about to end."""

@@ -9,7 +9,12 @@ from gossamer.peers.model import (
     ServiceFields as ServiceFields,
 )
 
-from ._base import CheckFailed as CheckFailed, CheckWarning as CheckWarning, describe as describe
+from ._base import (
+    CheckFailed as CheckFailed,
+    CheckWarning as CheckWarning,
+    CheckWrapper as CheckWrapper,
+    describe as describe,
+)
 from ._consul_alias import NODE_CHECKS as NODE_CHECKS
 from ._definition import (
     as_check as as_check,
@@ -29,10 +34,12 @@ from ._kinds import (
     TtlCheck as TtlCheck,
     UdpCheck as UdpCheck,
 )
+from ._need import Census as Census
 from ._portable_check_rules import (
     portable_definitions as portable_definitions,
     read_portable as read_portable,
 )
+from ._prober import accepts_late_responses as accepts_late_responses
 from ._runner import (
     CheckedInstance as CheckedInstance,
     CheckStates as CheckStates,

@@ -64,6 +64,14 @@ class CheckAddress:
         return self.address or target.address if named else target.ip or target.address
 
 
+class CheckWrapper:
+    """A check that runs another one, and so has the timing of that one."""
+
+    __slots__ = ()
+
+    check: object
+
+
 def show(host: str, port: int) -> str:
     """Return HOST:PORT, an IPv6 address in brackets."""
     return format_address((host, port))

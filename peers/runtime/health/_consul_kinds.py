@@ -13,7 +13,7 @@ import trio
 
 from gossamer.peers.model import CheckTarget, is_loopback, leads_elsewhere, numeric
 
-from ._base import CheckAddress, CheckFailed, authority
+from ._base import CheckAddress, CheckFailed, CheckWrapper, authority
 from ._http import HttpCheck, Redirected
 from ._kinds import reason
 
@@ -35,7 +35,7 @@ class BrokenCheck:
 
 
 @dataclass(slots=True)
-class ExtendedCheck:
+class ExtendedCheck(CheckWrapper):
     """Runs a check with the options that its class lacks."""
 
     check: CheckAddress

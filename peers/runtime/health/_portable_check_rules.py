@@ -33,7 +33,7 @@ from gossamer.peers.model import (
     numeric,
 )
 
-from ._base import CheckAddress, CheckFailed
+from ._base import CheckAddress, CheckFailed, CheckWrapper
 from ._consul_kinds import ExtendedCheck
 from ._definition import INTERVAL_LEAST, READING
 from ._grpc import GrpcCheck
@@ -181,7 +181,7 @@ def _read(kind: str, of_check: dict[str, Any], of_plan: dict[str, Any]) -> Check
 
 
 @dataclass(frozen=True, slots=True)
-class _Confined:
+class _Confined(CheckWrapper):
     """Runs a check only against an IP address that the rules allow."""
 
     check: Any

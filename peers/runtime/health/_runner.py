@@ -4,19 +4,19 @@ A check without a decision yet runs immediately; if a peer begins many, a thousa
 Other checks first run at a random moment of the interval, and so does the new check after its
 decision: the checks of a thousand services that begin together must not run together.
 The next run comes an interval after the end of the last one, so runs never overlap.
+Between runs, a late success or a flapping check may wait for its instance to be needed.
 Checks that are due within the same 50 ms wake together, which saves passes of the event loop.
 """
 
 import random
 from collections.abc import Callable, Iterable, Sequence
 from math import ceil, inf
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
 import trio
 
 from gossamer.peers.model import (
     CHECK_STATUSES,
-    STILL_RUNNING,
     CheckPlan,
     CheckRun,
     CheckState,
@@ -27,9 +27,10 @@ from gossamer.peers.model import (
     clean_output,
 )
 
-from ._base import CheckWarning, describe
-from ._function import FunctionCheck
 from ._kinds import TtlCheck
+from ._need import is_marked_slow, mark_slow
+from ._prober import OUTPUT_MOST, ProbeLimits, Prober
+from ._response_times import CheckResult
 from ._trial import CheckTrial
 from ._verdict import CheckVerdict
 
@@ -63,6 +64,10 @@ class CheckedInstance(Protocol):
 
     async def report(self, status: KnownStatus, checks: Sequence[CheckState]) -> None:
         """Report the status and the checks; after an error, the next run reports them again."""
+        ...
+
+    async def is_needed(self, *, with_failover: bool = False) -> bool:
+        """Return the result of `Census.needs`; False if the other instances are unknown."""
         ...
 
 
@@ -102,14 +107,16 @@ class CheckStates:
 
     def _take_in(self, state: CheckState, now: float, urgent: bool) -> bool:
         before = self._states[state.name]
-        if state.status == before.status == "passing":
+        # Other owners rely on the mark when they decide whether their instances are needed.
+        has_new_speed = is_marked_slow(state.output) != is_marked_slow(before.output)
+        if state.status == before.status == "passing" and not has_new_speed:
             return False  # the usual case
         state = state._replace(output=clean_output(state.output))
         turned, told = self._turned.get(state.name, (now, now))
         if state.status != before.status:
             turned = now
         elif state.output == before.output or (
-            not urgent and now - told < max(_RETOLD_AFTER, told - turned)
+            not (urgent or has_new_speed) and now - told < max(_RETOLD_AFTER, told - turned)
         ):
             return False
         self._turned[state.name] = turned, now
@@ -130,27 +137,15 @@ def gravest(checks: Sequence[CheckState]) -> CheckState:
     return max(checks, key=lambda each: CHECK_STATUSES.index(each.status))
 
 
-# In characters. It bounds the memory for outputs; other peers receive a shorter text.
-_OUTPUT_MOST = 4096
 # The number of first runs in a second.
 _BEGUN = 1000
-# In seconds: if a time-out is noticed this late, this peer was slow, and not the service; the check
-# then runs again, at most `_TRIES` times.
-_LATE = 0.1
-_TRIES = 3
+# In seconds: how often a result that waits asks whether its instance is needed.
+_REVIEW_INTERVAL = 0.5
 # In seconds: the longest pause while a trial withholds a failure, which may be real.
 _WITHHELD_PAUSE = 5.0
 # In seconds: pauses end at a multiple of this, unless they are short.
 _TICK = 0.05
 _MIN_ALIGNED_PAUSE = 0.5
-
-
-class CheckResult(NamedTuple):
-    """The result of one run."""
-
-    status: CheckStatus
-    """`passing`, `warning` or `critical`."""
-    output: str
 
 
 class CheckRunner:
@@ -161,20 +156,20 @@ class CheckRunner:
         plan: CheckPlan,
         chart: CheckStates,
         *,
-        turns: trio.CapacityLimiter,
+        limits: ProbeLimits,
         rng: random.Random,
         note: Callable[[CheckResult], None] = lambda _: None,
         trial: CheckTrial | None = None,
         age: float = 0.0,
     ) -> None:
-        """`turns` bounds the checks that run together; `note` is called with each result.
+        """`note` is called with each result.
 
         `age` is that of the result in `chart`, in seconds.
         """
         self._age = age
         self.plan = plan
         self._chart = chart
-        self._turns = turns
+        self._prober = Prober(plan, limits, self._start_review)
         self._rng = rng
         self._note = note
         self._trial = trial
@@ -196,16 +191,18 @@ class CheckRunner:
         self._last = CheckResult("starting", "")
         self._ended_at: float | None = None
         self._overslept = 0.0
+        self._nursery: trio.Nursery
+        self._is_reviewing = False
 
     @property
     def last(self) -> CheckRun:
         """The result of the last run or report."""
         ago = None if self._ended_at is None else trio.current_time() - self._ended_at
-        return CheckRun(self.plan.name, *self._last, ago)
+        return CheckRun(self.plan.name, self._last.status, self._output(), ago)
 
     def hear(self, status: CheckStatus, output: str) -> None:
         """Record a reported result; the next run comes an interval later."""
-        self._report = CheckResult(status, output[:_OUTPUT_MOST])
+        self._report = CheckResult(status, output[:OUTPUT_MOST])
         self._reported_output = self._report.output
         self._is_reported.set()
 
@@ -215,6 +212,13 @@ class CheckRunner:
         Returns False when the instance has ended, and True if it must end because the check was
         critical for too long.
         """
+        self._is_reviewing = False
+        async with trio.open_nursery() as self._nursery:
+            must_end = await self._repeat(crowd)
+            self._nursery.cancel_scope.cancel()
+        return must_end
+
+    async def _repeat(self, crowd: int) -> bool:
         every, patient = self.plan.every, self._chart.patient
         spread = self._rng.uniform(0.0, every)
         is_known = self._verdict.status != "starting"
@@ -229,7 +233,8 @@ class CheckRunner:
             report = await self._wait(pause)
             if patient.status() is None:
                 return False
-            await self._apply_result(report or await self._probe())
+            if (result := report or await self._probe()) is not None:
+                await self._apply_result(result)
             status = patient.status()
             if status is None:
                 return False
@@ -264,9 +269,15 @@ class CheckRunner:
         self._overslept = tick - due
         return tick
 
-    async def _probe(self) -> CheckResult:
-        async with self._turns:
-            result = await _run(self.plan, self._chart.patient.target)
+    async def _probe(self) -> CheckResult | None:
+        """Run the check; return None for a timeout that does not count."""
+        patient, prober = self._chart.patient, self._prober
+        result = await prober.run(lambda: patient.target, self._nursery)
+        if result is None:
+            if prober.times.still_responds(trio.current_time()) and await patient.is_needed():
+                self._critical_since = None
+                return None
+            result = prober.describe_timeout()
         if self._reported_output:
             result = result._replace(
                 output=f"{result.output}; the last report was: {self._reported_output}"
@@ -275,58 +286,72 @@ class CheckRunner:
 
     async def _apply_result(self, result: CheckResult) -> None:
         self._note(result)
-        verdict, now, output = self._verdict, trio.current_time(), result.output
+        verdict, now = self._verdict, trio.current_time()
         self._last, self._ended_at = result, now
         verdict.apply_result(result.status, now)
         if self._trial is not None:
             self._is_withheld = self._trial.withholds(self.plan, result.status, verdict.status)
-            if self._is_withheld:
-                self._critical_since = None
-                return
-        if verdict.status != "critical":
-            self._critical_since, self._excused = None, 0.0
+        if self._is_withheld or not result.status == verdict.status == "critical":
+            self._critical_since = None
         elif self._critical_since is None:
             self._critical_since = now
-        is_held = verdict.patience > self._excused
+        await self._publish()
+        if self._has_waiting_result():
+            self._start_review()
+
+    async def _publish(self) -> None:
+        verdict = self._verdict
+        if verdict.patience:
+            is_needed = await self._chart.patient.is_needed(with_failover=True)
+            verdict.review_delay(trio.current_time(), is_needed=is_needed)
+        if self._is_withheld:
+            return
+        if verdict.status != "critical":
+            self._excused = 0.0
+        output, is_held = self._output(), verdict.patience > self._excused
         if verdict.patience:
             self._excused = verdict.patience
             why = f"it is flapping, so it must pass for {verdict.patience:g} s"
             output = f"{why}: {output}" if output else why
+        now = trio.current_time()
         await self._chart.note(self.plan.name, verdict.status, output, now, urgent=is_held)
+
+    def _output(self) -> str:
+        output, slowest = self._last.output, self._prober.times.slowest
+        return mark_slow(output, slowest)[:OUTPUT_MOST] if slowest else output
+
+    def _uncounted_success(self) -> CheckResult | None:
+        """Return the late success, unless it has counted and no timeout has counted since."""
+        success = self._prober.times.late_success(trio.current_time())
+        return None if success is self._last else success
+
+    def _has_waiting_result(self) -> bool:
+        return bool(self._verdict.patience or self._uncounted_success())
+
+    def _start_review(self) -> None:
+        if not self._is_reviewing:
+            self._is_reviewing = True
+            self._nursery.start_soon(self._review)
+
+    # The next run may be far away, and the other instances may fail before it.
+    async def _review(self) -> None:
+        while True:
+            is_needed = self._uncounted_success() and await self._chart.patient.is_needed()
+            # A run may have ended during that call.
+            if is_needed and (success := self._uncounted_success()):
+                await self._apply_result(success)
+            else:
+                await self._publish()
+            if not self._has_waiting_result():
+                break
+            await trio.sleep(_REVIEW_INTERVAL)
+        self._is_reviewing = False
 
     def _is_over(self) -> bool:
         limit, since = self.plan.deregister_after, self._critical_since
         return limit is not None and since is not None and trio.current_time() >= since + limit
 
 
-async def follow(
-    patient: CheckedInstance, plan: CheckPlan, *, turns: trio.CapacityLimiter, rng: random.Random
-) -> None:
+async def follow(patient: CheckedInstance, plan: CheckPlan, *, rng: random.Random) -> None:
     """Run one check of an instance until the instance has ended."""
-    await CheckRunner(plan, CheckStates(patient), turns=turns, rng=rng).run()
-
-
-async def _run(plan: CheckPlan, target: CheckTarget) -> CheckResult:
-    for _ in range(_TRIES):
-        with trio.move_on_after(plan.timeout) as limit:
-            return await _try(plan, target)
-        # If this peer was blocked, the answer may have come in time.
-        if trio.current_time() - limit.deadline < _LATE:
-            break
-    output = f"no response within {plan.timeout:g} s"
-    if isinstance(plan.check, FunctionCheck) and plan.check.is_blocked:
-        output += f": {STILL_RUNNING}"
-    return CheckResult("critical", output)
-
-
-async def _try(plan: CheckPlan, target: CheckTarget) -> CheckResult:
-    try:
-        output = await plan.check.run(target)
-        # Checks of users may return None.
-        return CheckResult("passing", (output or "")[:_OUTPUT_MOST])
-    except CheckWarning as warning:
-        return CheckResult("warning", describe(warning)[:_OUTPUT_MOST])
-    # Each error of a user's function means that the service is not well; `sys.exit` must not end
-    # the peer.
-    except (Exception, SystemExit) as error:  # noqa: BLE001
-        return CheckResult("critical", describe(error)[:_OUTPUT_MOST])
+    await CheckRunner(plan, CheckStates(patient), limits=ProbeLimits(), rng=rng).run()

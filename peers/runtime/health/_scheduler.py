@@ -46,7 +46,9 @@ from ._definition import read_checks
 from ._function import FunctionCheck
 from ._kinds import CommandCheck, TtlCheck
 from ._portable_check_rules import Resolve, is_written_as, read_portable, write_portable
-from ._runner import CheckResult, CheckRunner, CheckStates, gravest
+from ._prober import ProbeLimits
+from ._response_times import CheckResult
+from ._runner import CheckRunner, CheckStates, gravest
 from ._stored_definitions import read_stored, was_redirected, write_stored
 from ._trial import CheckTrial, TrialOwner
 
@@ -78,10 +80,6 @@ class KeptDefinitions(Protocol):
         ...
 
 
-# The number of checks that run at the same time. Most wait for an answer, and each may have a file
-# descriptor. If a thousand instances hang for the usual 2 s, these are enough to probe all of them
-# every 10 s.
-_AT_ONCE = 256
 # In characters: the part of an output that the log shows.
 _LOGGED = 200
 # In seconds: how far a stored timestamp may be ahead of the clock.
@@ -112,6 +110,10 @@ class CheckOwner(LocalRegistry, TrialOwner, Protocol):
 
     def deregister(self, service: str, id: str) -> None:
         """End an instance that this peer has registered; raises `GossamerError`."""
+        ...
+
+    def is_needed(self, service: str, id: str, *, with_failover: bool) -> bool:
+        """Return the result of `Census.needs`."""
         ...
 
     def may_end(self, service: str, id: str) -> bool:
@@ -152,7 +154,7 @@ class CheckScheduler:
         self._allow_scripts = allow_scripts
         self._kept = kept
         self._supervisor = supervisor or Supervisor(owner.name)
-        self._turns = trio.CapacityLimiter(_AT_ONCE)
+        self._limits = ProbeLimits()
         self._nursery = nursery
         self._simulated_host = simulated_host
         self._wards: dict[_Subject, _InstanceChecks] = {}
@@ -310,7 +312,7 @@ class CheckScheduler:
             course = CheckRunner(
                 plan,
                 ward.chart,
-                turns=self._turns,
+                limits=self._limits,
                 rng=self._rng,
                 note=partial(self._on_result, subject, plan),
                 trial=ward.trial,
@@ -514,6 +516,10 @@ class _OwnInstance:
             self._deferred_warning = partial(log, *line, extra=extra)
             log = logger.info
         log(*line, extra=extra)
+
+    async def is_needed(self, *, with_failover: bool = False) -> bool:
+        """Return the result of `Census.needs`."""
+        return self._owner.is_needed(self._service, self._id, with_failover=with_failover)
 
     def warn_if_start_is_slow(self) -> None:
         """Repeat a failure at the start as a warning, once it has lasted."""

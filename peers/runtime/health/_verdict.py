@@ -9,6 +9,7 @@ from gossamer.peers.model import CheckStatus
 # Each time that callers return to a service that soon fails again, some calls fail, and all peers
 # receive two updates. So after the third failure within ten minutes the check must pass for 20 s
 # without a break, after the fourth for 40 s, and so on, up to 160 s.
+# The delay ends as soon as the instance is needed (_need.py).
 
 # In seconds.
 _WINDOW = 600.0
@@ -66,6 +67,7 @@ class CheckVerdict:
         self._is_good = True
         self._row = 0
         self._row_began = 0.0
+        self._delayed: CheckStatus = "passing"
         self.patience = 0.0
         """The seconds for which a `critical` check that passes must pass in all; else 0."""
 
@@ -93,9 +95,14 @@ class CheckVerdict:
         if self.status == "critical":
             patience = self._flaps.patience(now)
             if now - self._row_began < patience:
-                self.patience = patience
+                self.patience, self._delayed = patience, result
                 return
         self.status = result
+
+    def review_delay(self, now: float, *, is_needed: bool) -> None:
+        """End the delay of a flapping check if its time is over, or if its instance is needed."""
+        if self.patience and (is_needed or now - self._row_began >= self._flaps.patience(now)):
+            self.status, self.patience = self._delayed, 0.0
 
     def pause(self, every: float, *, is_awaited: bool) -> float:
         """Return the seconds until the next run.

@@ -231,7 +231,7 @@ async def build_peer(
             from ._checked_instances import CheckedInstances
 
             return CheckScheduler(
-                CheckedInstances(gossip, registry, life),
+                CheckedInstances(gossip, registry, life, state.regions),
                 rng,
                 nursery,
                 allow_scripts=config.allow_scripts,

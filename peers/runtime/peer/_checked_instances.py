@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
-from gossamer.gossip import Gossip
+from gossamer.gossip import BoundedMap, Gossip
 from gossamer.peers.model import (
     CheckState,
     Effect,
@@ -15,20 +15,28 @@ from gossamer.peers.model import (
     has_effect,
     split_name,
 )
-from gossamer.peers.runtime.health import NODE_CHECKS, gravest
+from gossamer.peers.runtime.health import NODE_CHECKS, Census, gravest
+from gossamer.peers.state.lazy import LazyDirectory
 from gossamer.peers.state.registry import PackedInstance, Registry, Shown
 
 from ._lifecycle import Lifecycle
+
+_MAX_CENSUSES = 64
 
 
 class CheckedInstances:
     """The owner of the instances that have checks."""
 
-    def __init__(self, gossip: Gossip, registry: Registry, life: Lifecycle) -> None:
+    def __init__(
+        self, gossip: Gossip, registry: Registry, life: Lifecycle, regions: LazyDirectory
+    ) -> None:
         self.name = gossip.name
         self._gossip = gossip
         self._registry = registry
         self._life = life
+        self._regions = regions
+        # By the identity of a lookup, which the entry keeps alive.
+        self._censuses = BoundedMap[int, tuple[Lookup, Census]](_MAX_CENSUSES)
 
     @property
     def host(self) -> str:
@@ -109,6 +117,20 @@ class CheckedInstances:
         with suppress(GossamerError), self._life.acting() as now:
             return trials.failed((service, id), now, may_repeat=may_repeat)
         return True  # this peer is leaving, so another one takes over anyway
+
+    def is_needed(self, service: str, id: str, *, with_failover: bool) -> bool:
+        """Return the result of `Census.needs`."""
+        local = self._census(self._registry.lookup(service, all=True, portless=True))
+        failover = self._regions.failover if with_failover else None
+        if failover is None:
+            return local.needs(id)
+        return local.needs(id, self._census(failover.lookup(service, all=True, portless=True)))
+
+    # Hundreds of instances of one service may ask twice a second.
+    def _census(self, instances: Lookup) -> Census:
+        if id(instances) not in self._censuses:
+            self._censuses.keep(id(instances), (instances, Census(instances)))
+        return self._censuses[id(instances)][1]
 
     def may_end(self, service: str, id: str) -> bool:
         """Whether checks may end an instance; not a permanent one while this peer may be cut off.

@@ -100,3 +100,12 @@ def test_a_key_of_top_puts_failing_services_first() -> None:
 
     assert after_the_key() == FAILING_FIRST
     assert after_the_key()[0] == "a"
+
+
+def test_a_check_that_exec_runs_itself_is_shown_as_a_report(monkeypatch):
+    output = "it is slow, with responses of up to 3.0 s"
+    canned_peer(monkeypatch, {
+        "/v1/services/orders/instances/one": {**INSTANCE, "own_status": "UP", "output": output},
+        "/v1/services/orders/instances/one/checks": {"checks": []},
+    })  # fmt: skip
+    assert f"It reports UP: {output}" in gossamer("checks", "orders", "one").err

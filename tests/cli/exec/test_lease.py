@@ -5,10 +5,14 @@ from types import SimpleNamespace
 
 import pytest
 import trio
+from samples.balanced import instance
 
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.cli.exec._with_running_peer import RunningPeer
+from gossamer.peers import TcpCheck
 from gossamer.peers.inputs import routes
+
+REFUSED = UserError("the token lacks the scope read")
 
 
 class FakePeer:
@@ -70,3 +74,40 @@ async def test_a_token_that_may_not_read_is_refused_only_once(nursery, autojump_
     await trio.sleep(13)
     assert requests.count(routes.heartbeat("orders", "one")) == 3
     assert requests.count(routes.find("orders", "one")) == 1
+
+
+@pytest.mark.parametrize(
+    ("others", "status"),
+    [
+        ([], "UP"),
+        ([instance(1)], "STARTING"),
+        (NoPeer("silent"), "STARTING"),
+        (REFUSED, "STARTING"),
+    ],
+)
+async def test_a_late_response_counts_if_the_peer_shows_no_other_instance(
+    others, status, nursery, autojump_clock
+):
+    class SlowCheck(TcpCheck):
+        async def run(self, target):
+            await trio.sleep(3)
+
+    peer, lookups = FakePeer(), []
+
+    async def ask(request, body=None):
+        if request != routes.lookup("orders", all=True, portless=True):
+            return await peer.ask(request, body)
+        lookups.append(request)
+        if isinstance(others, Exception):
+            raise others
+        return {"instances": [each.to_json() for each in others]}
+
+    fields = {"id": "one", "port": 80}
+    spec = SimpleNamespace(service="orders", fields=fields, check={"check": SlowCheck()})
+    home = RunningPeer(spec, None)
+    home._ask, home.nursery = ask, nursery
+    await home.register()
+    await home.mark_running()
+    await trio.sleep(20)
+    assert peer.status == status
+    assert (len(lookups) == 1) == (others is REFUSED)

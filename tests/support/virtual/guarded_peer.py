@@ -18,7 +18,7 @@ from samples.keys import key, ring
 
 from gossamer.peers import Peer, write_key_file
 from gossamer.peers.model import TRAFFIC_KEYS, full_name
-from gossamer.peers.runtime.health._runner import CheckResult
+from gossamer.peers.runtime.health._response_times import CheckResult
 from gossamer.peers.runtime.peer._fronts_and_sources import FRONTS
 from gossamer.peers.system.grpc import GrpcCall, GrpcHost, GrpcStream
 from gossamer.peers.system.http import HttpError, HttpServer, RemoteEnd
@@ -320,5 +320,5 @@ def _without_sockets(monkeypatch: pytest.MonkeyPatch, guarded: GuardedPeer, fron
     monkeypatch.setattr(HttpServer, "listen", listen)
     monkeypatch.setattr(GrpcHost, "serve", serve)
     monkeypatch.setattr("gossamer.peers.fronts.nacos.server._front._find_ports", find_ports)
-    monkeypatch.setattr("gossamer.peers.runtime.health._runner._run", passes)
+    monkeypatch.setattr("gossamer.peers.runtime.health._prober.Prober.run", passes)
     monkeypatch.setattr(trio.to_thread, "run_sync", run_here)  # the virtual clock would not wait

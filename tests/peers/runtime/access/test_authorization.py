@@ -17,7 +17,7 @@ from gossamer.peers.fronts.eureka.server import EurekaMount
 from gossamer.peers.fronts.native import NativeMount
 from gossamer.peers.runtime.access import Authenticator
 from gossamer.peers.runtime.health import read_checks, stays_at
-from gossamer.peers.runtime.health._runner import CheckResult
+from gossamer.peers.runtime.health._response_times import CheckResult
 from gossamer.peers.system.http import HttpFront, Mount
 
 ORDERS, READER, OPS = "orders-secret-0123456789", "reader-secret-0123456789", "ops-0123456789abcdef"
@@ -189,7 +189,7 @@ async def test_who_registers_has_only_the_instance_asked(
     Otherwise its owner could reach addresses through the peer that only the peer can reach.
     """
     # An accepted check starts immediately, and must not contact these addresses.
-    monkeypatch.setattr("gossamer.peers.runtime.health._runner._run", _passes)
+    monkeypatch.setattr("gossamer.peers.runtime.health._prober.Prober.run", _passes)
     body = {"port": 1, "address": address, "checks": [check]}
     target = "/v1/services/orders/instances/checked"
     reply = await ask(wire, "PUT", target, ORDERS, body)

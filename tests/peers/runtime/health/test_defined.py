@@ -256,19 +256,23 @@ async def test_a_service_that_fails_often_is_called_less_often(autojump_clock: M
                 raise ConnectionError("refused")
             return "pong"
 
+        def is_up() -> bool:
+            return own_status(peer) == "UP"
+
         peer.register("orders", port=1, id="a", check=flap, every=1, fall=1)
+        peer.register("orders", port=2, id="b")
         waits = list[float]()
         for _ in range(4):
-            await until(lambda: peer.lookup("orders"), 200)
+            await until(is_up, 200)
             is_well = False
-            await until(lambda: not peer.lookup("orders"), 2)
+            await until(lambda: not is_up(), 2)
             is_well = True
-            waits.append(await until(lambda: peer.lookup("orders"), 200))
+            waits.append(await until(is_up, 200))
         assert max(waits[:2]) < 2
         assert 20 <= waits[2] < 23
         assert 40 <= waits[3] < 43
         is_well = False
-        await until(lambda: not peer.lookup("orders"), 2)
+        await until(lambda: not is_up(), 2)
         is_well = True
         await trio.sleep(5)
         assert check(peer, "check").output == "it is flapping, so it must pass for 80 s: pong"

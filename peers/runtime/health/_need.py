@@ -1,0 +1,60 @@
+"""Decides whether a service needs one of its instances.
+
+An instance is *needed* if, without it, less than half of the service's `UP` and `DOWN` instances
+serve. An instance serves if it is `UP`, verified, not marked `failing`, and no check of it is slow.
+So a sole instance is always needed, and one of three is needed unless both others serve.
+
+A slow check says so at the start of its output. Every version replicates that text, and the status
+stays `passing`, since Consul's `?passing` would omit a `warning`.
+"""
+
+from collections.abc import Iterable
+
+from gossamer.peers.model import Instance
+
+_SLOW = "it is slow, "
+
+
+def mark_slow(output: str, seconds: float) -> str:
+    """Return the output of a check whose slowest recent response took that long."""
+    mark = f"{_SLOW}with responses of up to {seconds:.1f} s"
+    return f"{mark}: {output}" if output else mark
+
+
+def is_marked_slow(output: str) -> bool:
+    """Return whether an output is from `mark_slow`."""
+    return output.startswith(_SLOW)
+
+
+class Census:
+    """Which instances of a service serve in one region, at one moment."""
+
+    def __init__(self, instances: Iterable[Instance]) -> None:
+        """`instances` are those of any status."""
+        self._serves: dict[str, bool] = {}
+        self._region: str | None = None
+        for instance in instances:
+            self._region = instance.region
+            if instance.status in {"UP", "DOWN"}:
+                self._serves[instance.id] = _serves(instance)
+        self._serving = sum(self._serves.values())
+
+    def needs(self, id: str, failover: "Census | None" = None) -> bool:
+        """Return whether an instance is needed.
+
+        `failover` is for the region that callers use now; another region's instances count too.
+        """
+        serving = self._serving - self._serves.get(id, False)
+        total = len(self._serves) + (id not in self._serves)
+        if failover is not None and failover._region != self._region:
+            serving += failover._serving
+            total += len(failover._serves)
+        return 2 * serving < total
+
+
+def _serves(instance: Instance) -> bool:
+    if instance.status != "UP" or not instance.verified or instance.failing:
+        return False
+    # `exec --http` runs the check itself, and reports its output as that of the instance.
+    outputs = [check.output for check in instance.checks] or [instance.output]
+    return not any(map(is_marked_slow, outputs))

@@ -19,7 +19,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from time import monotonic
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from gossamer.peers.api_client import ApiRequest
 from gossamer.peers.inputs import Json, routes
@@ -34,6 +34,7 @@ from gossamer.peers.model import (
     GossamerError,
     IdTaken,
     Instance,
+    Lookup,
     NotFound,
     Override,
     Unavailable,
@@ -48,6 +49,9 @@ from ._peer_connection import CATCH_UP, PeerConnection, log
 from ._replica import Replica, Topic
 from ._requests import Result
 from ._threads import DaemonThread
+
+if TYPE_CHECKING:
+    from ._network_check import NetworkCheck
 
 TTL = 10.0
 """The lease of a registration without `ttl`, in seconds."""
@@ -85,7 +89,7 @@ class Lease:
         self.life = life
         """The peer at which it is registered; empty if that has lost it."""
         self.due = monotonic() + self.period
-        self.check: LocalCheck | None = None
+        self.check: LocalCheck | NetworkCheck | None = None
         self.has_failed = False
         self.topic: Topic | None = None
         self.seen: Instance | None = None
@@ -185,8 +189,24 @@ class Leases:
             if check is not None:
                 check.stop()
             if plan is not None:
-                lease.check = LocalCheck(plan, lease.instance, partial(self._report_soon, subject))
+                lease.check = self._start_check(subject, plan, lease.instance)
         self.wake()
+
+    def _start_check(
+        self, subject: tuple[str, str], plan: CheckPlan, instance: Instance
+    ) -> "LocalCheck | NetworkCheck":
+        changed = partial(self._report_soon, subject)
+        if isinstance(plan.check, Check):  # it needs trio anyway
+            from gossamer.peers.runtime.health import accepts_late_responses
+
+            from ._network_check import NetworkCheck
+
+            if accepts_late_responses(plan):
+                return NetworkCheck(plan, instance, changed, self._every_instance)
+        return LocalCheck(plan, instance, changed)
+
+    def _every_instance(self, service: str) -> Lookup:
+        return self._ask(requests.lookup(service, all=True, portless=True))
 
     def end(self, service: str, id: str) -> None:
         """Stop renewing a registration, if it is this program's."""

@@ -346,6 +346,20 @@ def test_the_kinds_of_checks_run_too(peer, program):
     assert program.wait_for("web", timeout=20)
 
 
+class _SlowCheck(TcpCheck):
+    async def run(self, target):
+        await trio.sleep(2.2)
+
+
+@pytest.mark.long
+def test_a_late_response_counts_for_a_needed_instance(peer, program):
+    before = set(threading.enumerate())
+    program.register("web", id="1", port=80, check=_SlowCheck())
+    assert program.wait_for("web", timeout=20)[0].checks[0].output.startswith("it is slow")
+    program.deregister("web", "1")
+    until(lambda: "gossamer checks" not in {t.name for t in set(threading.enumerate()) - before})
+
+
 @pytest.mark.long
 def test_it_moves_to_the_next_ready_peer_with_its_registrations(start, stack, nobody):
     first = start("a")

@@ -26,6 +26,7 @@ from gossamer.cli.common.options import (
     server,
     service_argument,
 )
+from gossamer.cli.common.output import note
 from gossamer.cli.common.standard_streams import never_wait
 
 if TYPE_CHECKING:
@@ -48,6 +49,8 @@ _OF_PEER = (
 _NOT_PASSED_ON = ("name", "bind", "advertise", "data_dir", "on")
 # The values of options that are not given.
 _NOTHING: tuple[object, ...] = (None, (), {})
+# Fields of a check that `peer.register(check=...)` has no argument for.
+_IGNORED_FIELDS = ("name", "warn", "deregister_after", "consul")
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
@@ -82,7 +85,8 @@ def _suggest_needs(ctx: click.Context, param: click.Parameter, incomplete: str) 
     multiple=True,
     metavar="CHECK",
     callback=checks,
-    help="Health check, as for 'gossamer register'.",
+    help="Health check, as for 'gossamer register', but without ttl, name, warn and"
+    " deregister_after; alias needs a new peer.",
 )
 @click.option("--check-http", metavar="PATH", help="Check that this path returns 2xx.")
 @click.option("--check-tcp", is_flag=True, help="Check that the port accepts connections.")
@@ -192,6 +196,8 @@ def exec_command(
     try:
         check = _read_check(checks, check_http, check_tcp, check_cmd, every=every, timeout=timeout)
         read_plan(check)
+        for definition in checks:
+            _warn_of_unused_fields(definition, has_own_peer=peer is None)
         spec = CommandSpec(
             command=command,
             service=service,
@@ -263,6 +269,22 @@ def _read_check(
             )
         return {}
     return {"check": checks[0], **times}  # type: ignore[typeddict-item]
+
+
+def _warn_of_unused_fields(definition: dict[str, Any], *, has_own_peer: bool) -> None:
+    ignored = [name for name in definition if name.replace("-", "_") in _IGNORED_FIELDS]
+    if ignored:
+        note(f"--check ignores {', '.join(ignored)} here; only a registration takes that.")
+    if "ttl" in definition:
+        note(
+            "A ttl check can receive no reports here, so the instance stays STARTING; use another"
+            " check."
+        )
+    elif "alias" in definition and not has_own_peer:
+        note(
+            "An alias check cannot run with --http, so the instance stays STARTING; use another"
+            " check, or omit --http."
+        )
 
 
 def _own_peer(given: dict[str, Any], *, zone: str | None, with_xds: bool) -> PeerConfig:

@@ -283,6 +283,23 @@ def test_a_key_of_the_terminal_reaches_the_command_once(
     os.close(ours)
 
 
+@pytest.mark.parametrize(
+    ("home", "check", "said"),
+    [
+        (RUNNING, "tcp name=a warn=1 deregister-after=2s", "ignores name, warn, deregister-after"),
+        (RUNNING, "ttl=30s", "can receive no reports"),
+        (RUNNING, "alias=db", "cannot run with --http"),
+        pytest.param(OWN, "ttl=30s", "can receive no reports", marks=outside_ci),
+        pytest.param(OWN, "alias=db", None, marks=outside_ci),
+    ],
+)
+def test_it_says_what_it_cannot_do_with_a_check(home, check, said, start):
+    process = start(home, "--port", "1", "--check", check, "--", "sh", "-c", "exit 7")
+    errors = process.communicate(timeout=LIMIT)[1]
+    assert process.returncode == 7
+    assert said in errors if said else "--check" not in errors and "STARTING;" not in errors
+
+
 def companion_of(process: subprocess.Popen[str], diary: Path) -> int:
     """Return the child process that keeps the command registered, once the command runs."""
     eventually(lambda: entries(diary), LIMIT)

@@ -112,6 +112,10 @@ class CheckOwner(LocalRegistry, TrialOwner, Protocol):
         """End an instance that this peer has registered; raises `GossamerError`."""
         ...
 
+    def resume_checks(self, service: str, id: str) -> None:
+        """Note that the stored checks of a restored instance run again."""
+        ...
+
     def is_needed(self, service: str, id: str, *, with_failover: bool) -> bool:
         """Return the result of `Census.needs`."""
         ...
@@ -242,6 +246,7 @@ class CheckScheduler:
                 }
             ages = {name: self._age(timestamp) for name, timestamp in checked_at.items()}
             self.start_checks(self._expire_results(instance, plans, ages), plans, ages=ages)
+            self._owner.resume_checks(*subject)
             ward = self._wards[subject]
             ward.resumed[:] = definitions
             if len(definitions) == len(plans):  # never overwrite an unreadable definition

@@ -102,6 +102,10 @@ class CheckedInstances:
         with self._life.acting() as now:
             self._registry.deregister(service, id, now, owner=self.name, failed=True)
 
+    def resume_checks(self, service: str, id: str) -> None:
+        """As `Registry.resume_checks`."""
+        self._registry.resume_checks(service, id)
+
     def is_on_trial(self, service: str, id: str) -> bool:
         """As `PermanentInstances.is_on_trial`."""
         return self._registry.permanents.is_on_trial((service, id))

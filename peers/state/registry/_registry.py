@@ -31,6 +31,7 @@ from gossamer.peers.model import (
     check_subject,
     clean_output,
     one_name,
+    shorten,
     split_name,
 )
 from gossamer.peers.model.failing import Mark
@@ -405,8 +406,8 @@ class Registry:
         """Renew a lease here or at the owner; if the owner is gone, take the instance over.
 
         Does nothing for an instance without a lease.
-        Raises `NotFound`, also if it is unclear which address is meant; then the service should
-        register again.
+        Raises `NotFound`, also if it is unclear which address is meant, or if no peer runs the
+        instance's checks any more; then the service should register again.
         Raises `IdTaken` if another service has the id: this one stays a standby, and its lease is
         renewed.
         """
@@ -416,6 +417,8 @@ class Registry:
         if subject in self._view.draining:
             return
         self._inside.contests.check_heartbeat(subject, now)
+        if self._own.has_lost_checks(subject):
+            raise _checks_lost(id)
         # This includes a standby, since its service is alive.
         is_mine = self._own.renew(subject, now)
         is_standby = self._inside.rivals.above(subject) is not None
@@ -430,9 +433,15 @@ class Registry:
             subject, shown.owner, shown.ttl, now
         ):
             return
+        if not self._actions.can_take_over(subject, shown.owner):
+            raise _checks_lost(id)
         self._own.check_capacity(subject)
         with self._write(now), raising_unavailable():
             self._actions.take_over(subject, shown.owner, now)
+
+    def resume_checks(self, service: str, id: str) -> None:
+        """Let heartbeats renew a restored lease, since this peer runs its checks again."""
+        self._own.note_checker(self._view.spelled((service, id), self._mesh.name), None)
 
     def report(
         self,
@@ -709,3 +718,11 @@ class Registry:
                 if one is not None:
                     self._actions.override(each, one.owner, override, now)
         return self.finding.known(subject)
+
+
+def _checks_lost(id: str) -> NotFound:
+    return NotFound(
+        f"instance {shorten(id)!r} has lost its checks with the peer that ran them: register it"
+        " again",
+        field="id",
+    )

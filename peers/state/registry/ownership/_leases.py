@@ -21,6 +21,10 @@ So an instance keeps its owner, whichever peers its heartbeats reach.
 Until this peer has joined, the owner that it knows may be a former one. So it sends each heartbeat
 to the members that it has met, and once more to the owner when it has joined.
 
+A lease does not outlive its health checks, whose definitions only one peer has.
+No other peer takes it over, and after a restart without them only a registration renews it.
+An edit at another peer moves the lease, so that peer passes each heartbeat on to the first one.
+
 Example: docs/explanation/rules-by-example.md#a-heartbeat
 """
 
@@ -148,6 +152,11 @@ _FAN_OUT = 16
 
 def _gathering(ttl: float) -> float:
     return min(ttl * _GATHER_SHARE, _GATHER_MOST)
+
+
+def pass_on(mesh: Replication, subject: InstanceKey, to: str, ttl: float, now: float) -> None:
+    """Send a heartbeat to another peer that has the lease too."""
+    mesh.renew(to, mark_of(subject), _gathering(ttl), now)
 
 
 class ForwardedHeartbeats:

@@ -37,7 +37,7 @@ from gossamer.peers.state.registry.entries import Entry, corrected_override
 from gossamer.peers.state.registry.view import Readiness, RegistryView
 
 from ._inherited_zones import InheritedZones
-from ._leases import Leases
+from ._leases import Leases, pass_on
 from ._provenance import Provenances
 from ._shared_ids import default_id
 
@@ -210,8 +210,10 @@ class OwnRecords:
     def renew(self, subject: InstanceKey, now: float) -> bool:
         """Renew the lease of an own instance; return False if this peer has no such lease."""
         mine = self.get(subject)
-        if mine is None or mine.ttl_ms is None:
+        if mine is None or mine.ttl_ms is None or self.has_lost_checks(subject):
             return False
+        if (checker := self.provenance[subject].checked_by) is not None:
+            pass_on(self._mesh, subject, checker, mine.ttl_ms / 1000, now)
         sent_ms = self._mesh.clock.time(now) - self.leases.queued_ms(now)
         self.leases.renew(subject, mine.ttl_ms, now, sent_ms)
         if mine.renewed_ms:
@@ -219,6 +221,17 @@ class OwnRecords:
             with suppress(RecordTooLarge):
                 self._write(subject, renewed(mine, 0), now)
         return True
+
+    def has_lost_checks(self, subject: InstanceKey) -> bool:
+        """Whether no peer runs the checks with which an own lease was registered."""
+        if (checker := self.provenance[subject].checked_by) is None:
+            return False
+        return not (self._view.is_here(checker) and self._view.is_registered(subject, checker))
+
+    def note_checker(self, subject: InstanceKey, peer: str | None) -> None:
+        """Set `Provenance.checked_by`."""
+        if peer != self.provenance[subject].checked_by:
+            self.provenance.set(subject, checked_by=peer)
 
     def is_renewed(self, subject: InstanceKey) -> bool:
         """Whether the service has sent a registration or a heartbeat in this life of the peer."""
@@ -245,6 +258,7 @@ class OwnRecords:
 
     def repeat(self, subject: InstanceKey, stamp: int, now: float) -> None:
         """Handle a registration that changes nothing."""
+        self.note_checker(subject, None)
         self.renew(subject, now)
         if subject in self and stamp > self.provenance[subject].repeated:
             self.provenance.set(subject, repeated=stamp)

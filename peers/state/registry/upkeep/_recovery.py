@@ -2,6 +2,7 @@
 
 Leased instances are published again with the rest of their leases, counted from the last sign of
 the earlier life.
+Heartbeats renew one with checks only if these resume too.
 They keep their old stamps, so decisions that were made meanwhile win, even if they arrive later.
 If this peer's disk has an earlier life, it also restores instances without a lease that other
 programs registered through it, such as over HTTP; those with checks only from the disk, since the
@@ -19,6 +20,7 @@ from gossamer.gossip import Quarantine, RecordTooLarge
 from gossamer.peers.model import OWN_SOURCES, RegistryConfig
 from gossamer.peers.state.records import (
     INSTANCES,
+    NO_PEER,
     REMOTE_OPS,
     REPORTS,
     RESTART_GRACE,
@@ -201,5 +203,7 @@ class InstanceRecovery:
     def _publish(self, subject: InstanceKey, record: Record, now: float, age: float) -> None:
         if len(self._own) < self._config.instances:
             self._own.publish(subject, record, now, age=age)
+            if record.checks:
+                self._own.note_checker(subject, NO_PEER)
             if self._is_kept:
                 self._own.provenance.set(subject, resumed=record.stamp)

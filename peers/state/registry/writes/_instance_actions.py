@@ -135,13 +135,29 @@ class InstanceActions:
         else:
             if replaced is None:  # else the removal below would end it too
                 record = self._keep_accepted_stamp(subject, record)
+            checker = self._checker(subject, entry, edited.owner) if record.leased else None
             self._publish_edit(subject, record, entry, edited.owner, now)
+            self._own.note_checker(subject, checker)
             self._contests.note_rivals(subject, record, now)
         if replaced is not None:
             # Without it, copies at other peers show again when the new instance ends.
             with suppress(RecordTooLarge):
                 kind = RemoteOpKind.REMOVE
                 self._remote_ops.write(subject, kind, stamp, None, ANY_PEER, now, replaced)
+
+    def _checker(self, subject: InstanceKey, entry: Entry, owner: str) -> str | None:
+        """Return the `Provenance.checked_by` that an owner's instance would have at this peer."""
+        if (known := self._own.provenance[subject].checked_by) is not None:
+            return known
+        place = entry.records[owner].place
+        checkers = [
+            name
+            for name, record in entry.records.items()
+            if record.checks and record.place == place and not entry.has_ended(record)
+        ]
+        if self._me in checkers:
+            return None
+        return max(checkers, key=lambda name: (self._view.is_here(name), name), default=None)
 
     def _keep_accepted_stamp(self, subject: InstanceKey, edit: Record) -> Record:
         """Return an edit that ends with the registration that this peer has accepted, if any.
@@ -397,6 +413,11 @@ class InstanceActions:
         if self._me in same and not manner.drain_ms:
             self._own.withdraw(subject, now)
 
+    def can_take_over(self, subject: InstanceKey, owner: str) -> bool:
+        """Whether a leased instance has no checks, or this peer runs them too."""
+        entry = self._view.entry(subject)
+        return entry is not None and self._checker(subject, entry, owner) is None
+
     def take_over(self, subject: InstanceKey, owner: str, now: float, *, age: float = 0.0) -> None:
         """Become the owner of a leased instance, which was renewed `age` seconds ago.
 
@@ -408,9 +429,11 @@ class InstanceActions:
         report = entry.report(theirs.place) or theirs.report
         repeated = self._own.provenance[subject].repeated
         report = StatusReport(max(report.stamp, repeated), report.status, report.output)
+        mine = self._own.get(subject)
+        checks = mine.checks if mine is not None and mine.place == theirs.place else ()
         try:
-            # No peer runs its checks any more.
-            record = with_checks(with_report(theirs, report), (), 0)
+            record = with_report(theirs, report)
+            record = replace(record, tail=write_tail(record.tail, checks=checks))
         except TailTooLarge:
             # The report's stamp is lost, so an older report may win at other peers. That is less
             # harm than losing a service that sends heartbeats.
@@ -439,7 +462,7 @@ class InstanceActions:
             if shown.owner != owner:
                 self._heartbeats.resend(subject, renewed_at, now)
                 continue
-            if self._contests.is_ambiguous(subject, now):
+            if self._contests.is_ambiguous(subject, now) or not self.can_take_over(subject, owner):
                 continue
             mine = self._own.get(subject)
             is_full = mine is None and len(self._own) >= self._limit

@@ -16,7 +16,7 @@ from virtual.registry_bench import (
 )
 
 from gossamer.gossip import RenewalsHeard
-from gossamer.peers.model import RECORD_BYTES, BadInput, CheckState, TooLarge, Unavailable
+from gossamer.peers.model import RECORD_BYTES, BadInput, CheckState, NotFound, TooLarge, Unavailable
 from gossamer.peers.state.records import ANY_PEER, NoopKind, decode_record
 from gossamer.peers.state.registry.ownership._leases import mark_of
 
@@ -633,8 +633,16 @@ def test_a_deregistration_for_one_owner_ends_all_copies_of_its_service(theirs):
 # Takeovers
 
 
-def test_a_takeover_has_the_latest_report_and_override_but_no_check_results():
-    theirs = record(ttl=60, checks=[_check("passing")], renewed=ms(-1))
+def test_a_lease_with_checks_is_not_taken_over():
+    bench = _with(a=record(ttl=60, checks=[_check("passing")]))
+    bench.fail("a")
+    with pytest.raises(NotFound, match="register it again"):
+        bench.heartbeat()
+    assert (bench.shown().owner, bench.count("taken_over")) == ("a", 0)
+
+
+def test_a_takeover_has_the_latest_report_and_override():
+    theirs = record(ttl=60, renewed=ms(-1))
     bench = _with(a=theirs, b=report(-50, "a"), c=decision(-40, "a"))
     bench.fail("a")
     bench.heartbeat()

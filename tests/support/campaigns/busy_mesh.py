@@ -120,8 +120,10 @@ class BusyMesh:
         guard = self._mesh.cut(side, [peer for peer in self._mesh if peer not in side])
         for peer in side:
             del self._connected_since[peer.name]
+        # An older peer starts no sync in a busy mesh, so what only it has waits until one picks it.
         for peer in self._quiet:
-            self._write(peer)
+            if peer not in side or peer.name not in self._mesh.older:
+                self._write(peer)
         seconds = self._rng.uniform(1, _LONGEST_CUT)
 
         def heal():

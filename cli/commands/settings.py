@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
@@ -45,7 +45,6 @@ def validate(file: str, data_dir: str | None, as_json: bool) -> None:
     import trio
 
     from gossamer.peers import ConfigError
-    from gossamer.peers.runtime.peer.validation import security_report
     from gossamer.peers.runtime.settings import export_warnings, overridden_values
 
     from .run import read_settings
@@ -60,10 +59,9 @@ def validate(file: str, data_dir: str | None, as_json: bool) -> None:
         warnings += export_warnings(config)
         warnings += overridden_values(config, file, {"data_dir": data_dir})
         with _collecting(warnings):
-            errors = [_with_line(error, file) for error in trio.run(_find_errors, config)]
-            with suppress(ConfigError):  # it is among the errors
-                security, expiring = trio.run(security_report, config)
-                warnings += expiring
+            found, security, expiring = trio.run(_check_as_peer, config)
+        errors = [_with_line(error, file) for error in found]
+        warnings += expiring
     messages = list(dict.fromkeys(errors))
     if as_json:
         print_json(
@@ -78,15 +76,30 @@ def validate(file: str, data_dir: str | None, as_json: bool) -> None:
         show_pairs([("security", security or "unknown")])
 
 
-async def _find_errors(config: PeerConfig) -> list[ConfigError]:
-    from gossamer.peers.runtime.peer.validation import file_errors, service_errors
+class _Findings(NamedTuple):
+    errors: list[ConfigError]
+    security: str | None = None
+    warnings: Sequence[str] = ()
 
-    errors = await file_errors(config) + await service_errors(config)
+
+async def _check_as_peer(config: PeerConfig) -> _Findings:
+    findings = await _check(config)
     if os.geteuid() == 0 and (owner := _peer_owner(config)) is not None:
         # The first pass has imported all code, which this user may be unable to read.
         with _as_owner(owner):
-            errors = await file_errors(config) + await service_errors(config)
-    return errors
+            findings = await _check(config)
+    return findings
+
+
+async def _check(config: PeerConfig) -> _Findings:
+    from gossamer.peers import ConfigError
+    from gossamer.peers.runtime.peer.validation import file_errors, security_report, service_errors
+
+    errors = await file_errors(config) + await service_errors(config)
+    try:
+        return _Findings(errors, *await security_report(config))
+    except ConfigError:  # it is among the errors
+        return _Findings(errors)
 
 
 @contextmanager

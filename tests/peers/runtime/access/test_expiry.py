@@ -1,6 +1,8 @@
 """The line `security`, and the warnings before a certificate ends."""
 
+import os
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 from real.command_line import gossamer
@@ -47,6 +49,20 @@ def test_validate_warns_of_the_certificate_that_ends(leaf, issuer, client_cas, w
     write("clients.pem", b"".join(identity("ca", seconds=left).public for left in client_cas))
     warnings = validate(TLS + 'http-client-ca = "clients.pem"').err
     assert warning in warnings if warning else warnings == ""
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
+def test_validate_as_root_keeps_its_warnings(monkeypatch):
+    with TemporaryDirectory() as directory:  # that user cannot enter pytest's directories
+        monkeypatch.chdir(directory)
+        gossamer("keygen", "mesh.key")
+        write("peer.pem", identity("leaf", seconds=60).pem)
+        write("a.toml", b"")
+        for name in (".", "a.toml", "mesh.key", "peer.pem"):
+            os.chown(name, 7940, 7940)
+        result = validate(TLS + 'key-file = "mesh.key"')
+    assert "CN=leaf" in result.err
+    assert "gossip is encrypted" in result.out
 
 
 def test_validate_warns_of_a_private_key_that_all_can_read():

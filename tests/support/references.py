@@ -81,7 +81,9 @@ _OTHER_VARIABLES: Final = {
     "KUBERNETES_SERVICE_HOST KUBERNETES_SERVICE_PORT": (
         "The API server for `--kubernetes`; Kubernetes sets them."
     ),
-    "NOTIFY_SOCKET LISTEN_FDS LISTEN_PID": ("systemd readiness and socket activation."),
+    "NOTIFY_SOCKET LISTEN_FDS LISTEN_PID JOURNAL_STREAM": (
+        "systemd readiness, socket activation, and priorities in the journal."
+    ),
 }
 
 _ABOUT_SETTINGS: Final = """\

@@ -3,6 +3,7 @@
 import io
 import json
 import logging
+import os
 import re
 from pathlib import Path
 from typing import Any, Literal
@@ -184,3 +185,18 @@ def test_a_setting_of_the_log_that_cannot_be_is_refused(name: str) -> None:
         LogSettings.read({name: "loud"}, {}, "peer.toml")
     with pytest.raises(ConfigError, match=f"^peer.toml: {name} must be one of"):
         LogSettings.read({}, {name: "loud"}, "peer.toml")
+
+
+@pytest.mark.parametrize("format", ["text", "json"])
+@pytest.mark.parametrize("is_journal", [True, False])
+def test_the_journal_gets_the_priority_of_each_line(format, is_journal, capfd, monkeypatch):
+    status = os.fstat(2)
+    monkeypatch.setenv("JOURNAL_STREAM", f"{status.st_dev}:{status.st_ino if is_journal else 0}")
+    configure_logging(format)
+    logger = logging.getLogger("gossamer")
+    logger.info("fine")
+    logger.warning("odd")
+    logger.error("broken", exc_info=ValueError("a second line"))
+    found = [re.match(r"(<\d>)?", line)[0] for line in capfd.readouterr().err.splitlines()]
+    expected = ["", "<4>", "<3>", *["<3>"] * (format == "text")]
+    assert found == (expected if is_journal else [""] * len(expected))

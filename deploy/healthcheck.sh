@@ -2,10 +2,23 @@
 # The image's health check.  It has the result of `gossamer ready`, but does not start Python, which
 # would cost more CPU time than an idle peer uses.
 
+# Without GOSSAMER_HTTP, ask the peer at an address that it binds; loopback if possible.
+set -f
+IFS=', '
+own=
+for bound in $GOSSAMER_HTTP_BIND; do
+    case $bound in
+        0.0.0.0:* | 127.0.0.1:*) own=127.0.0.1:${bound##*:} && break ;;
+        "[::]:"*) own=${own:-[::1]:${bound##*:}} ;;
+        *:*) own=${own:-$bound} ;;
+    esac
+done
+export GOSSAMER_HTTP="${GOSSAMER_HTTP:-${own:-127.0.0.1:8761}}"
+
 # The port for probes comes first, because it never has TLS.
 case $GOSSAMER_PROBES in
     *:*) address=${GOSSAMER_PROBES%%,*} ;;
-    *) address=${GOSSAMER_HTTP:-127.0.0.1:8761} ;;
+    *) address=$GOSSAMER_HTTP ;;
 esac
 address=${address#http://}
 

@@ -58,6 +58,19 @@ def test_the_check_follows_the_peer_without_starting_python(tmp_path):
         assert image.check(http=first.http) == (0, True)
 
 
+def test_the_check_finds_the_address_that_the_peer_binds(tmp_path):
+    image = Image(tmp_path)
+    with peers_in(tmp_path) as peers:
+        address = peers.start("first").http
+        port = address.rpartition(":")[2]
+        for bound in (address, f"0.0.0.0:{port}", f"[::]:1, 0.0.0.0:{port}", f"localhost:{port}"):
+            assert image.check(http_bind=bound) == (0, False), bound
+        assert image.check(http_bind="127.0.0.1:1", http=address) == (0, False)
+
+        (image.programs / "bash").unlink()
+        assert image.check(http_bind=address) == (0, True)
+
+
 def test_with_tls_the_check_uses_the_probes_or_the_command(tmp_path):
     image, probes = Image(tmp_path), free_address()
     certificate = certificate_for("127.0.0.1", tmp_path)

@@ -1,4 +1,5 @@
-# Three peers, and a service that registers at one of them.  First run `gossamer keygen mesh.key`.
+# Three peers, and a service that registers at one of them.  First create a key that they can read:
+#   gossamer keygen mesh.key && chown 7940 mesh.key
 name: gossamer
 
 x-peer: &peer
@@ -29,8 +30,8 @@ services:
     volumes: ["peer-3:/var/lib/gossamer"]
 
   # Services in any language can do the same over HTTP.  With a lease (--ttl), the registration
-  # survives a restart of the peer.  A heartbeat fails if no peer lists the instance; then
-  # the service registers again.
+  # survives while heartbeats reach any peer.  A heartbeat fails if no peer lists the instance;
+  # then the service registers again.
   web:
     image: gossamer
     init: true
@@ -39,12 +40,18 @@ services:
     entrypoint: [sh, -c]
     command:
       - |
+        first=$$GOSSAMER_HTTP
         while true; do
-          gossamer heartbeat web web-1 ||
-            gossamer register web --id web-1 --address web --port 8080 --ttl 30
+          for GOSSAMER_HTTP in $$first peer-1:8761 peer-3:8761; do
+            gossamer heartbeat web web-1 && break
+            gossamer register web --id web-1 --address web --port 8080 --ttl 30 && break
+          done
           sleep 10
         done &
         exec python -m http.server 8080
+    # The image's own check would test the peer at GOSSAMER_HTTP.
+    healthcheck:
+      test: [CMD, bash, -c, ": </dev/tcp/127.0.0.1/8080"]
     depends_on: [peer-2]
     restart: unless-stopped
 

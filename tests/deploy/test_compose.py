@@ -1,5 +1,7 @@
 """The references between the services of the Compose file."""
 
+import subprocess
+
 import pytest
 import yaml
 from samples.deployed import COMPOSE, composed
@@ -30,3 +32,24 @@ def test_whatever_the_services_name_is_declared() -> None:
             str(each).partition(":")[0] for one in services.values() for each in one.get(table, ())
         }
         assert named == document[table].keys()
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("running", ["peer-1", "peer-2", "peer-3"])
+def test_the_service_renews_its_lease_at_any_peer(running):
+    """The commands are shell functions, and the first `sleep` ends the loop."""
+    web = composed()["web"]
+    stubs = f"""
+        gossamer() {{ [ "$(printenv GOSSAMER_HTTP)" = {running}:8761 ] && echo "$1"; }}
+        sleep() {{ exit; }}
+    """
+    script = web["command"][0].replace("$$", "$").replace("exec python", "wait #")
+    done = subprocess.run(
+        [*web["entrypoint"], stubs + script],
+        env=web["environment"],
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    assert done.stdout == "heartbeat\n"
+    assert "8080" in web["healthcheck"]["test"][-1]

@@ -193,3 +193,34 @@ def test_replicas_wait_for_no_seed_that_is_turned_off(values, seed):
 def test_wrong_values_are_refused(values, message):
     with pytest.raises(AssertionError, match=message):
         render(values)
+
+
+_CENTRAL = {"consul": {"enabled": True}}
+
+
+@needs_helm
+@pytest.mark.parametrize(
+    ("values", "grace"),
+    [
+        ({}, None),
+        ({"seeds": _CENTRAL}, "300"),
+        ({"seeds": {**_CENTRAL, "extraArgs": ["--restart-grace=20"]}}, "20"),
+        ({"seeds": _CENTRAL, "extraEnv": [{"name": "GOSSAMER_RESTART_GRACE", "value": "9"}]}, None),
+    ],
+)
+def test_central_peers_have_a_restart_grace_unless_the_user_sets_one(values, grace):
+    words = peer_container(objects(values)["StatefulSet/gossamer"])["args"]
+    given = [word.partition("=")[2] for word in words if word.startswith("--restart-grace=")]
+    assert [None, *given][-1] == grace
+
+
+@needs_helm
+def test_the_notes_warn_of_lost_registrations_and_of_a_shared_key():
+    def notes(values):
+        text = helm("install", "gossamer", str(CHART), "--dry-run=client", values=values)
+        return text.partition("\nNOTES:\n")[2]
+
+    default, other = notes({}), notes({"nodes": _CENTRAL, "join": ["10.0.0.7:7940"]})
+    assert "drops what was registered at gossamer-http" in default
+    assert ("Consul" in default, "Consul" in other) == (False, True)
+    assert ("merge the two meshes" in default, "merge the two meshes" in other) == (True, False)

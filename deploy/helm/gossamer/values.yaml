@@ -69,6 +69,7 @@ seeds:
   # Default: that of the running StatefulSet, or else Parallel.
   podManagementPolicy: ""
   # To use the seeds as central peers, at NAME-central and NAME-central-dns, with the ports of `nodes`.
+  # Their clients' instances then stay listed for 300 s while a seed restarts (--restart-grace).
   http: {enabled: false}
   dns: {enabled: false}
   consul: {enabled: false}

@@ -2,7 +2,14 @@
 {{- $app := include "gossamer.name" . }}
 {{- $workload := dict "root" . "values" .Values.seeds "component" "seed" "app" $app }}
 {{- with include "gossamer.seedsLackPrefix" . }}{{ $_ := set $workload "podLabels" (dict "gossamer/lacks-prefix" .) }}{{ end }}
-{{- $_ := set $workload "args" (list "--data-dir=/var/lib/gossamer") }}
+{{- $args := list "--data-dir=/var/lib/gossamer" }}
+{{- /* Clients' instances must stay listed while their seed restarts, perhaps on another node. */}}
+{{- /* The flag would override a user's variable; one in extraArgs comes later, and wins. */}}
+{{- $hasGrace := contains "GOSSAMER_RESTART_GRACE" (toJson .Values.extraEnv) }}
+{{- if and (include "gossamer.interfaces" $workload | fromYaml) (not $hasGrace) }}
+{{- $args = append $args "--restart-grace=300" }}
+{{- end }}
+{{- $_ := set $workload "args" $args }}
 {{- $_ := set $workload "fields" (include "gossamer.spread" $app | fromYaml) -}}
 # Peers that always run: the seeds of all others.  They need a Secret with the key of the mesh:
 #   gossamer keygen mesh.key && kubectl create secret generic gossamer --from-file=mesh.key

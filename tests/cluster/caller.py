@@ -1,18 +1,25 @@
 """Runs in a pod: calls the Service of the nodes' peers, and prints `TIME CALL RESULT DETAIL`.
 
 A result is `right`, `marked` (wrong, and says so), `refused` (no response, or 503) or `wrong`.
+With the argument `payments`, it calls the guide's application by name instead. With `stock`, it
+serves that service, registers it once as a Consul client, and calls it through the central peers.
 """
 
 import http.client
+import http.server
 import itertools
 import json
 import os
+import random
+import sys
 import threading
 import time
 
+_CENTRAL = ("gossamer-central", 8500)
 
-def request(method, path, body=None):
-    connection = http.client.HTTPConnection("gossamer-http", 8761, timeout=10)
+
+def request(method, path, body=None, *, at=("gossamer-http", 8761)):
+    connection = http.client.HTTPConnection(*at, timeout=10)
     try:
         connection.request(method, path, body)
         response = connection.getresponse()
@@ -44,6 +51,34 @@ def create_key():
     return status, status == 201, False
 
 
+def call_payments():
+    _, text, _ = request("GET", "/v1/services/payments")
+    instances = json.loads(text).get("instances", ())
+    return _call_one([(each["address"], each["port"]) for each in instances], "/openapi.json")
+
+
+def call_stock():
+    _, text, _ = request("GET", "/v1/health/service/stock?passing", at=_CENTRAL)
+    services = [each["Service"] for each in json.loads(text)]
+    return _call_one([(each["Address"], each["Port"]) for each in services], "/")
+
+
+def _call_one(addresses, path):
+    if not addresses:
+        return "no-instance", False, False
+    status, _, _ = request("GET", path, at=random.choice(addresses))
+    return status, status == 200, False
+
+
+def serve_stock():
+    address = os.environ["POD_IP"]
+    server = http.server.ThreadingHTTPServer((address, 8080), http.server.SimpleHTTPRequestHandler)
+    threading.Thread(target=server.serve_forever).start()
+    check = {"HTTP": f"http://{address}:8080/", "Interval": "5s"}
+    service = {"Name": "stock", "Address": address, "Port": 8080, "Check": check}
+    request("PUT", "/v1/agent/service/register", json.dumps(service), at=_CENTRAL)
+
+
 def repeat(calls, pause):
     for call in itertools.cycle(calls):
         try:
@@ -58,5 +93,12 @@ def repeat(calls, pause):
 
 
 if __name__ == "__main__":
-    threading.Thread(target=repeat, args=([read_key, replace_key, create_key], 0.5)).start()
-    repeat([look_up], 0.25)
+    match sys.argv[1]:
+        case "orders":
+            threading.Thread(target=repeat, args=([read_key, replace_key, create_key], 0.5)).start()
+            repeat([look_up], 0.25)
+        case "payments":
+            repeat([call_payments], 0.1)
+        case "stock":
+            serve_stock()
+            repeat([call_stock], 0.1)

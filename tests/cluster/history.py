@@ -10,11 +10,14 @@ from collections import Counter
 from contextlib import contextmanager
 from pathlib import Path
 
-from .images import REPOSITORY
+from .images import APPLICATION, REPOSITORY
 from .node import NAME, cgroup_mounts, kubectl
-from .shell import ROOT, Failure, run, say, wait_for
+from .shell import ROOT, Failure, guide_block, run, say, wait_for
 
-STEPS = ("upgrade", "rotation", "change", "refusals", "cold-start", "no-seeds", "idle")
+STEPS = (
+    *("upgrade", "rotation", "application", "central-peers"),
+    *("change", "refusals", "cold-start", "no-seeds", "idle"),
+)
 _CHART = "deploy/helm/gossamer"
 _WORKLOADS = ("statefulset/gossamer", "deployment/gossamer-services", "daemonset/gossamer-node")
 _PEERS = "--selector=app.kubernetes.io/name=gossamer"
@@ -25,6 +28,7 @@ _OTHER_USER = ("podSecurityContext.runAsUser=1000", "podSecurityContext.fsGroupC
 # In seconds.
 _VOLUMES_LATE_BY = 40
 _IDLE_TIME = 60
+_STALL_TIME = 30
 
 
 class History:
@@ -56,7 +60,7 @@ class History:
             _helm("install")
         _await_rollout()
         kubectl("exec", "gossamer-0", "--", "gossamer", "kv", "put", "app/mode", "blue", "--cas=0")
-        _apply(_caller_pod())
+        _apply(_caller_pod("orders"))
         _await_right_calls()
 
     def _upgrade(self):
@@ -79,6 +83,40 @@ class History:
                 self._store_key()
                 kubectl("rollout", "restart", *_WORKLOADS)
                 _await_rollout()
+
+    def _application(self):
+        """The guide's Deployment rolls, and stalls with a wrong key."""
+        deployment = guide_block("kind: Deployment").replace("REGISTRY/payments", APPLICATION)
+        wrong = self._key.with_name("wrong.key")
+        _gossamer("keygen", wrong)
+        _apply(_object("Secret", "wrong", stringData={"mesh.key": wrong.read_text()}))
+        kubectl("apply", "--filename=-", stdin=deployment)
+        _await_rollout()
+        with self._called("payments", "rollouts of the guide's application"):
+            kubectl("rollout", "restart", "deployment/payments")
+            _await_rollout()
+            wait_for(
+                "the old pods have stopped", lambda: len(_pods("--selector=app=payments")) == 2
+            )
+            with_wrong_key = deployment.replace("secretName: gossamer", "secretName: wrong")
+            kubectl("apply", "--filename=-", stdin=with_wrong_key)
+            wait_for(
+                "the route refuses", lambda: "statuscode: 503" in _events_of_newest("payments")
+            )
+            time.sleep(_STALL_TIME)
+            pods = _pods("--selector=app=payments", "--sort-by=.metadata.creationTimestamp")
+            ready = [pod["status"]["containerStatuses"][0]["ready"] for pod in pods]
+            if ready != [True, True, False]:
+                self._violations.append(f"with a wrong key, these pods are ready: {ready}")
+        kubectl("delete", "deployment/payments")
+
+    def _central_peers(self):
+        """A Consul client registers once, and then all seeds are replaced."""
+        _helm("upgrade", ROOT / _CHART, "--reuse-values", "--set=seeds.consul.enabled=true")
+        _await_rollout()
+        with self._called("stock", "upgrade under a Consul service"):
+            _helm("upgrade", ROOT / _CHART, "--reuse-values", "--set=podAnnotations.round=two")
+            _await_rollout()
 
     def _change(self):
         switches = [f"nodes.{name}.enabled=true" for name in ("dns", "consul", "nacos", "xds")]
@@ -160,6 +198,27 @@ class History:
         raise Failure(f"the chart has accepted {values}")
 
     @contextmanager
+    def _called(self, service, title):
+        """Let another pod call a service during the block; no call may fail."""
+
+        def await_right_call():
+            known = len(_calls(pod))
+            wait_for(f"{service} responds", lambda: "right" in (c[2] for c in _calls(pod)[known:]))
+
+        say(title)
+        pod = f"{service}-caller"
+        _apply(_caller_pod(service, pod))
+        await_right_call()
+        first = len(_calls(pod))
+        yield
+        await_right_call()
+        results = Counter(f"{result} ({detail})" for _, _, result, detail in _calls(pod)[first:])
+        say(f"  {dict(results)}")
+        if results.keys() != {"right (200)"}:
+            self._violations.append(f"{title}: {dict(results)}")
+        kubectl("delete", "pod", pod, "--grace-period=1")
+
+    @contextmanager
     def _judged(self, title, *, may_fail=False):
         """Judge the calls from the start of the block until its rollout is complete."""
         say(title)
@@ -188,8 +247,8 @@ def _longest_gap(calls):
     return longest
 
 
-def _calls():
-    logs = Path("/var/log/pods").glob("default_orders_*/caller/*.log")
+def _calls(pod="orders"):
+    logs = Path("/var/log/pods").glob(f"default_{pod}_*/caller/*.log")
     lines = [line.split() for log in sorted(logs) for line in log.read_text().splitlines()]
     return [words[3:] for words in lines if words[1:2] == ["stdout"] and len(words) == 7]
 
@@ -218,7 +277,16 @@ def _await_rollout():
 
 
 def _peers():
-    return json.loads(kubectl("get", "pods", _PEERS, "--output=json"))["items"]
+    return _pods(_PEERS)
+
+
+def _pods(*options):
+    return json.loads(kubectl("get", "pods", *options, "--output=json"))["items"]
+
+
+def _events_of_newest(app):
+    pod = _pods(f"--selector=app={app}", "--sort-by=.metadata.creationTimestamp")[-1]
+    return kubectl("events", f"--for=pod/{pod['metadata']['name']}")
 
 
 def _has_started(app):
@@ -278,16 +346,16 @@ def _caller():
     yield _object("Service", "orders", {"gossamer/service": ""}, spec=spec)
 
 
-def _caller_pod():
-    """The caller is also the one pod of the Service that it looks up."""
+def _caller_pod(service, name="orders"):
+    """The caller of `orders` is also the one pod of that Service."""
     container = {
         "name": "caller",
         "image": f"{REPOSITORY}:new",
-        "command": ["python", "/caller/caller.py"],
+        "command": ["python", "/caller/caller.py", service],
         "env": [{"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}],
         "resources": {"requests": {"cpu": "100m"}},
         "volumeMounts": [{"name": "caller", "mountPath": "/caller"}],
     }
     volumes = [{"name": "caller", "configMap": {"name": "caller"}}]
     spec = {"containers": [container], "volumes": volumes}
-    return _object("Pod", "orders", {"app": "orders"}, spec=spec)
+    return _object("Pod", name, {"app": name}, spec=spec)

@@ -12,12 +12,21 @@ import tomllib
 from importlib.util import find_spec
 from pathlib import Path
 
-from .shell import LAST_RELEASE, ROOT, run
+from .shell import LAST_RELEASE, ROOT, guide_block, run
 
 BASE = "localhost/base:1"
 REPOSITORY = "localhost/gossamer"
+APPLICATION = "localhost/payments:1"
 ARCHIVE = "images.tar"
 _SKIPPED = {"__pycache__", "site-packages", "test", "idlelib", "tkinter"}
+_SERVER = ("fastapi", "uvicorn")
+_APPLICATION = f"""
+FROM {REPOSITORY}:new
+USER 0
+RUN pip --python /opt/gossamer/bin/python install --no-cache-dir {" ".join(_SERVER)}
+WORKDIR /app
+COPY payments.py ./
+"""
 _PIP = '#!/bin/sh\nexec python /opt/lib/pip/__pip-runner__.py "$@"\n'
 
 
@@ -27,7 +36,7 @@ def fetch(directory):
     old.mkdir()
     run("git", "-C", ROOT, "archive", f"--output={old}.tar", LAST_RELEASE)
     run("tar", "-C", old, "-xf", f"{old}.tar")
-    requirements = set()
+    requirements = set(_SERVER)
     for tree in (ROOT, old):
         project = tomllib.loads((tree / "pyproject.toml").read_text())
         requirements.update(project["build-system"]["requires"], project["project"]["dependencies"])
@@ -41,7 +50,7 @@ def fetch(directory):
 
 
 def build(directory, scratch):
-    """Write an archive with the base, and the tags `old` and `new`."""
+    """Write an archive with the base, the tags `old` and `new`, and the guide's application."""
     podman = (
         *("podman", f"--root={scratch}/podman", "--runroot=/run/podman"),
         *("--storage-driver=overlay", "--cgroup-manager=cgroupfs", "--events-backend=none"),
@@ -55,14 +64,22 @@ def build(directory, scratch):
         'CMD ["sleep", "infinity"]',
     )
     run(*podman, "import", *(f"--change={line}" for line in settings), scratch / "base.tar", BASE)
-    for tag, tree in (("old", directory / "old"), ("new", ROOT)):
+    (application := scratch / "payments").mkdir()
+    (application / "payments.py").write_text(guide_block("# payments.py"))
+    (application / "Containerfile").write_text(_APPLICATION)
+    builds = {
+        f"{REPOSITORY}:old": (directory / "old", "deploy/Containerfile"),
+        f"{REPOSITORY}:new": (ROOT, "deploy/Containerfile"),
+        APPLICATION: (application, "Containerfile"),
+    }
+    for tag, (tree, recipe) in builds.items():
         run(
             *(*podman, "build", "--format=docker", "--isolation=chroot", "--layers=false"),
             *(f"--build-arg=BASE={BASE}", f"--volume={directory}/wheels:/wheels:ro"),
-            *(f"--tag={REPOSITORY}:{tag}", f"--file={tree}/deploy/Containerfile", tree),
+            *(f"--tag={tag}", f"--file={tree / recipe}", tree),
             timeout=1800,
         )
-    images = (BASE, f"{REPOSITORY}:old", f"{REPOSITORY}:new")
+    images = (BASE, *builds)
     run(*podman, "save", "--multi-image-archive", f"--output={directory / ARCHIVE}", *images)
 
 

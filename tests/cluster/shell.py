@@ -37,6 +37,13 @@ def wait_for(what, condition, timeout=600):
     raise Failure(f"not within {timeout} s: {what}\n{last_error}")
 
 
+def guide_block(text):
+    """Return the code block of the Kubernetes guide that contains a text."""
+    blocks = (ROOT / "docs/guides/run/kubernetes.md").read_text().split("```")[1::2]
+    [block] = (each for each in blocks if text in each)
+    return block.partition("\n")[2]
+
+
 def say(text):
     """Report progress."""
     sys.stdout.write(f"{time.strftime('%H:%M:%S')} {text}\n")

@@ -19,10 +19,12 @@ from gossamer._libraries import needs
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     BadInput,
+    Effect,
     Filter,
     FilterFields,
     Instance,
     full_name,
+    has_effect,
     one_name,
     one_namespace,
     read_region,
@@ -47,7 +49,8 @@ from gossamer.peers.system.http import (
     reading_any,
 )
 
-from ._services import expose_services
+from ._outages import Outages
+from ._services import expose_services, with_lost
 
 # Instances that are encoded in one slice, which takes 2 ms.
 SLICE = 200
@@ -274,6 +277,7 @@ class MetricsMount:
         """`operator` names the services that are lost, or have failed over."""
         self._operator = operator
         self._shows_services = shows_services
+        self._outages = Outages()
 
     def routes(self, catalog: Catalog) -> list[Route]:
         """Return the routes."""
@@ -282,24 +286,31 @@ class MetricsMount:
     def _metrics(self, catalog: Catalog, turn: trio.Lock, request: Request) -> Pending:
         """Return all metrics of the peer, in the requested format."""
         accepted = (request.header(b"accept") or b"").decode("latin-1")
-        is_peer_only = read_flag(request.arguments, "peer_only") or not self._shows_services
+        is_peer_only = read_flag(request.arguments, "peer_only")
 
         async def respond() -> Response:
             response = await expose_metrics(catalog, turn, accepted)
             if is_peer_only:
                 return response
             async with turn:
-                info = None if self._operator is None else self._operator.info()
-                lost = [loss.service for loss in info.lost_services] if info else []
-                deregistered = info.deregistered_services if info else ()
-                regions = info.regions if info else ()
-                services = catalog.each_service(ALL_NAMESPACES)
-                series = await expose_services(
-                    services, lost, deregistered, catalog.ejected, regions
-                )
+                series = await self._service_series(catalog)
             return Response(200, series + response.body, response.content_type)
 
         return Pending(respond, abandoned=False)
+
+    async def _service_series(self, catalog: Catalog) -> bytes:
+        info = None if self._operator is None else self._operator.info()
+        lost = [loss.service for loss in info.lost_services] if info else []
+        deregistered = info.deregistered_services if info else ()
+        services = catalog.each_service(ALL_NAMESPACES)
+        if self._shows_services:
+            regions = info.regions if info else ()
+            return await expose_services(services, lost, deregistered, catalog.ejected, regions)
+        # Its count would be 0, and end an alert about services that it does not know.
+        if has_effect(catalog.condition().reasons, Effect.WITHOUT_MESH):
+            return b""
+        summaries = await with_lost(services, lost)
+        return self._outages.expose(summaries, deregistered, trio.current_time())
 
     def refuse(self, error: HttpError) -> Response:
         """Return an error in the shape of the native interface."""

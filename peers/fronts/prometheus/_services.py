@@ -46,6 +46,18 @@ _FAILED_OVER_HEAD = """\
 _MAX_REASONS = 4
 
 
+async def with_lost(
+    services: Iterable[ServiceSummary], lost: Iterable[str]
+) -> Iterable[ServiceSummary]:
+    """Return the listed services, and an empty summary of each lost one."""
+    summaries = {name: ServiceSummary(name, 0, 0) for name in lost}
+    for count, service in enumerate(services, 1):
+        summaries[service.name] = service
+        if count % _SLICE == 0:
+            await trio.lowlevel.checkpoint()
+    return summaries.values()
+
+
 async def expose_services(
     services: Iterable[ServiceSummary],
     lost: Iterable[str],
@@ -54,12 +66,8 @@ async def expose_services(
     regions: "Iterable[RegionInfo]" = (),
 ) -> bytes:
     """Return the series; beyond the limit, available services are omitted first."""
-    summaries = {name: ServiceSummary(name, 0, 0) for name in lost}
-    for count, service in enumerate(services, 1):
-        summaries[service.name] = service
-        if count % _SLICE == 0:
-            await trio.lowlevel.checkpoint()
-    ranked = sorted(summaries.values(), key=lambda service: count_serving(service) > 0)
+    summaries = await with_lost(services, lost)
+    ranked = sorted(summaries, key=lambda service: count_serving(service) > 0)
     pieces = [_HEAD.format(max(len(ranked) - MAX_SERVICES, 0)).encode()]
     failing, avoided = [_FAILING_HEAD], [_EJECTED_HEAD]
     for count, service in enumerate(ranked[:MAX_SERVICES], 1):

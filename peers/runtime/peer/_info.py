@@ -192,6 +192,14 @@ DEGRADED = gauge(
     in_info=False,
 )
 
+CAS_REFUSED = gauge(
+    "compare_and_set_refused",
+    "state",
+    "Whether this peer has refused a compare-and-set for lack of members, which are still dead"
+    " (1), or not (0).",
+    in_info=False,
+)
+
 PEER = gauge(
     "peer",
     "peers",

@@ -29,7 +29,7 @@ from gossamer.peers.state.history import ConvergenceHistory, CountPoint, EventLo
 
 from ._broadcasts import Broadcasting
 from ._durability import hand_over, securing
-from ._info import KEYS, each_member, identity, region_metrics, report
+from ._info import CAS_REFUSED, KEYS, each_member, identity, region_metrics, report
 from ._key_values import KeyValues
 from ._lazy_checks import LazyChecks
 from ._lifecycle import Lifecycle
@@ -309,6 +309,7 @@ class Peer(Lookups, Actions, Broadcasting):
         yield from self._registry.metrics()
         yield from self._lookup_metrics()
         yield from self._kv.start().metrics()
+        yield Metric(CAS_REFUSED, int(self._kv.cas_blockage() == "refused"))
         yield from self._fronts.metrics()
         yield from self._security.metrics()
         yield from self._checks.metrics()

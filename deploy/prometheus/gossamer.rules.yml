@@ -1,9 +1,28 @@
-# Alerts for the peers, with first troubleshooting steps.  The scrape job must be named `gossamer`.
+# Alerts for the peers, with first troubleshooting steps.  The rules compare the peers of a scrape
+# job, so give each mesh and each region its own, named `gossamer` or `gossamer-NAME`.
 groups:
   - name: gossamer
     rules:
+      - alert: GossamerMeshLost
+        # The sides of a partition may be equal, or Prometheus may reach only one of them.
+        # With service discovery, dead peers may also vanish as targets.
+        expr: >-
+          count by (job) (gossamer_degraded{code=~"loss|isolated"})
+          or max by (job) (max_over_time(up{job=~"gossamer(-.+)?"}[1h]))
+          unless max by (job) (up{job=~"gossamer(-.+)?"}) == 1
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "Many peers of {{ $labels.job }} do not respond: their hosts died, or the network is partitioned."
+          action: Run "gossamer members" to find them, and fix their hosts or the network. If they are gone for good, run "gossamer accept-loss". If you removed or renamed the job, this alert ends after an hour.
+
       - alert: GossamerPeerDown
-        expr: up{job="gossamer"} == 0
+        # In place of one alert for each of many peers, GossamerMeshLost fires.
+        expr: >-
+          up{job=~"gossamer(-.+)?"} == 0
+          unless on (job) (count by (job) (up{job=~"gossamer(-.+)?"} == 0) > 1
+          and on (job) (gossamer_degraded{code=~"loss|isolated"}
+          or max by (job) (up{job=~"gossamer(-.+)?"}) == 0))
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -23,6 +42,31 @@ groups:
           summary: "{{ or $labels.exported_service $labels.service }} has no reachable instance that is UP."
           action: Run "gossamer lookup SERVICE --all" for the cause. If the service will not return, run "gossamer accept-loss SERVICE".
 
+      - alert: GossamerServicesUnavailable
+        # For a port that names no service.  The peers time each outage, in place of `for`.
+        expr: >-
+          min by (job) (gossamer_services_unavailable) > 0
+          and max by (job) (gossamer_services_unavailable_seconds) >= 120
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} services of {{ $labels.job }} have no reachable instance that is UP."
+          action: Run "gossamer services --failing-first" for their names. To get an alert for each, start the peers with --probes-show-services.
+
+      - alert: GossamerServiceFlapping
+        # Outages that are too short for the two alerts above, but take a fifth of the time.
+        expr: >-
+          min by (job, namespace, service, exported_namespace, exported_service)
+          (changes(gossamer_service_instances{status="UP"}[10m]) >= 5
+          and quantile_over_time(0.2, gossamer_service_instances{status="UP"}[10m]) == 0)
+          or min by (job) (changes(gossamer_services_unavailable[10m]) >= 5
+          and quantile_over_time(0.8, gossamer_services_unavailable[10m]) > 0
+          and quantile_over_time(0.2, gossamer_services_unavailable[10m]) == 0)
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ or $labels.exported_service $labels.service "A service" }} of {{ $labels.job }} keeps losing its last instance that is UP.'
+          action: Run "gossamer events" to see when and why, and read the instance's log.
+
       - alert: GossamerServiceFailing
         # The range covers the gaps between a mark's expiry and the next failed requests.
         expr: >-
@@ -34,6 +78,15 @@ groups:
         annotations:
           summary: "All instances of {{ or $labels.exported_service $labels.service }} are UP, but serve no request."
           action: Run "gossamer lookup SERVICE" for the cause, and check the last release and the service's dependencies.
+
+      - alert: GossamerServicesFailing
+        # For a port that names no service.
+        expr: max by (job) (max_over_time(gossamer_services_failing[1m])) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "All instances of {{ $value }} services of {{ $labels.job }} are UP, but serve no request."
+          action: Run "gossamer info" for their names. To get an alert for each, start the peers with --probes-show-services.
 
       - alert: GossamerServiceFailedOver
         # The range covers the gaps in which rare calls try the local instances again.
@@ -47,13 +100,21 @@ groups:
           action: Run "gossamer regions" for the region, and "gossamer events --service SERVICE" for the cause. Calls return automatically after the repair.
 
       - alert: GossamerMembersDiffer
+        # Peers are scraped at different moments, so each join or leave makes their numbers of live
+        # members differ.  Only a partition also does that to the dead ones.  With equal sides, twice
+        # as many peers respond as each lists; behind a firewall that rejects, none reports `loss`.
         expr: >-
           max by (job) (gossamer_members{status="alive"})
           - min by (job) (gossamer_members{status="alive"}) > 0
+          and max by (job) (gossamer_members_dead_unsettled or ignoring (status) gossamer_members{status="dead"})
+          > min by (job) (gossamer_members_dead_unsettled or ignoring (status) gossamer_members{status="dead"})
+          or count by (job) (count by (job, name) (gossamer_peer_info))
+          >= 2 * max by (job) (gossamer_members{status="alive"})
+          and min by (job) (gossamer_members{status="dead"}) > 0
         for: 3m
         labels: {severity: critical}
         annotations:
-          summary: "Peers of {{ $labels.job }} list different numbers of live members: a network partition is likely."
+          summary: "Peers of {{ $labels.job }} list different live members: a network partition is likely."
           action: Compare "gossamer members" at different peers to find the sides, and fix the network between them. They merge automatically. A peer that is alone needs a running seed (--join).
 
       - alert: GossamerMemberDead
@@ -67,13 +128,33 @@ groups:
           summary: "{{ $value }} peers of {{ $labels.job }} have been dead for 10 minutes."
           action: Restart them ("gossamer info" names them). If they are gone for good, run "gossamer forget NAME" or "gossamer forget --dead".
 
+      - alert: GossamerPeerRestarting
+        # A peer that is not scraped shows only as a member that dies and returns.
+        expr: >-
+          resets(gossamer_uptime_seconds[15m]) > 3
+          or on (job) max by (job) (resets(gossamer_members_dead_unsettled[15m])) > 3
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ or $labels.instance "A peer" }} of {{ $labels.job }} has restarted at least {{ $value }} times in 15 minutes.'
+          action: Read its log for the cause; "gossamer events" names the members that died.
+
+      - alert: GossamerCompareAndSetRefused
+        expr: max by (job) (gossamer_compare_and_set_refused) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Peers of {{ $labels.job }} refuse compare-and-set, since most members that count are dead or cut off."
+          action: If they are gone for good, as after a scale-down, run "gossamer forget --dead". Never do so during a partition.
+
       - alert: GossamerDegraded
-        expr: gossamer_degraded{code!="source-stale"} > 0
+        # The omitted codes appear at many peers at once; other alerts report their causes.
+        expr: gossamer_degraded{code!~"source-stale|loss|isolated|unverified|region-lost"} > 0
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "Lookups at {{ $labels.instance }} may be out of date or incomplete: {{ $labels.code }}."
-          action: Run "gossamer info" at this peer for the full reason, and look up its code in docs/explanation/failure-model.md. If the code is "loss" and the members are gone for good, run "gossamer accept-loss".
+          action: Run "gossamer info" at this peer for the full reason, and look up its code in docs/explanation/failure-model.md.
 
       - alert: GossamerSourceStale
         expr: max by (job) (gossamer_services_stale) > 0
@@ -107,15 +188,18 @@ groups:
           action: Renew the certificate that the log of that peer or sidecar names; it may be an intermediate or the CA.
 
       - alert: GossamerNotConverging
+        # With a few changes a second, one may always be in flight, so healthy digests differ too.
         expr: >-
           increase(gossamer_root_comparisons_total{result="different"}[10m]) > 0
           unless ignoring (result)
           increase(gossamer_root_comparisons_total{result="equal"}[10m]) > 0
+          unless ignoring (result)
+          rate(gossamer_operations_received_total[10m]) + rate(gossamer_operations_written_total[10m]) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has been out of sync with all other peers for 10 minutes."
-          action: See "reasons" and "missing" in "gossamer info" at this peer. If registrations change all the time, find the service that registers so often.
+          action: See "reasons" and "missing" in "gossamer info" at this peer.
 
       - alert: GossamerSlowRegistrations
         expr: >-
@@ -191,7 +275,7 @@ groups:
           action: Run "gossamer info" at this peer, then the "gossamer snapshot restore DIR --merge" that it names.
 
       - alert: GossamerFewDescriptors
-        expr: process_open_fds{job="gossamer"} / process_max_fds{job="gossamer"} > 0.9
+        expr: process_open_fds{job=~"gossamer(-.+)?"} / process_max_fds > 0.9
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -5,7 +5,7 @@ global:
 rule_files: [gossamer.rules.yml]
 
 scrape_configs:
-  # The peers themselves.  The alerts and the dashboard use the name of this job.
+  # The peers themselves.  Give each further mesh or region its own job, named gossamer-NAME.
   - job_name: gossamer
     static_configs:
       - targets: ["127.0.0.1:8761"]

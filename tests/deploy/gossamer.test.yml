@@ -32,8 +32,11 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'up{job="gossamer", instance="down"}', values: "0x30"}
+      - {series: 'up{job="gossamer", instance="full"}', values: "1x30"}
       - {series: 'gossamer_members{job="cut", instance="a", status="alive"}', values: "3x30"}
       - {series: 'gossamer_members{job="cut", instance="b", status="alive"}', values: "2x30"}
+      - {series: 'gossamer_members_dead_unsettled{job="cut", instance="a"}', values: "_x25 2x5"}
+      - {series: 'gossamer_members_dead_unsettled{job="cut", instance="b"}', values: "_x25 3x5"}
       - {series: 'gossamer_members{job="settled", instance="a", status="dead"}', values: "2x30"}
       - {series: 'gossamer_members_dead_unsettled{job="settled", instance="a"}', values: "0x30"}
       - {series: 'gossamer_members{job="unsettled", instance="a", status="dead"}', values: "2x30"}
@@ -44,7 +47,7 @@ tests:
       - {series: 'gossamer_region_problems{job="eu", instance="a", region="us"}', values: "1x30"}
       - {series: 'gossamer_region_up{job="eu", instance="a", region="ap"}', values: "1x30"}
       - {series: 'gossamer_region_problems{job="eu", instance="a", region="ap"}', values: "1x30"}
-      - {series: 'gossamer_degraded{instance="lost", code="isolated"}', values: "1x30"}
+      - {series: 'gossamer_degraded{instance="lost", code="path"}', values: "1x30"}
       - {series: 'gossamer_root_comparisons_total{instance="other", result="equal"}', values: "7x30"}
       - {series: 'gossamer_root_comparisons_total{instance="other", result="different"}', values: "0+9x30"}
       - {series: 'gossamer_registration_delay_seconds_bucket{job="slow", instance="a", le="5"}', values: "0x30"}

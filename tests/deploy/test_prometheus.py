@@ -15,6 +15,7 @@ from trio.testing import MockClock
 
 from gossamer.cli.exec._sidecar_metrics import TLS_METRICS
 from gossamer.gossip import Kind, Metric
+from gossamer.peers.fronts.prometheus._outages import Outages
 from gossamer.peers.fronts.prometheus._services import expose_services
 
 _ROOT = Path(__file__).resolve().parents[2]
@@ -56,7 +57,7 @@ async def test_queries_use_metrics_and_labels_that_exist(
 ) -> None:
     """A query for a renamed metric would show nothing, without any error."""
     metrics = await all_metrics(tmp_path)
-    of_services = (await expose_services([], ["db"])).decode()
+    of_services = (await expose_services([], ["db"]) + Outages().expose([], [], 0)).decode()
     known = {*_names(metrics), *re.findall(r"# TYPE (\w+)", of_services + TLS_METRICS.decode())}
     labels = {"job", "instance", "le"} | {label for each in metrics for label in each.labels}
     queries = _queries() + [each["expr"] for each in _alerts()]

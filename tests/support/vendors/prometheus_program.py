@@ -17,11 +17,11 @@ from vendors.eureka_programs import ROOT, Program
 
 
 class PrometheusServer(Program):
-    """A server that scrapes and evaluates its rules every second."""
+    """A server that scrapes and evaluates its rules every second, unless `config` has times."""
 
     def __init__(self, directory: Path, config: dict[str, Any], host: Host | None = None) -> None:
         self._host = host
-        config["global"] = {"scrape_interval": "1s", "evaluation_interval": "1s"}
+        config.setdefault("global", {"scrape_interval": "1s", "evaluation_interval": "1s"})
         (directory / "prometheus.yml").write_text(yaml.safe_dump(config))
         self._url = f"http://127.0.0.1:{free_port()}"
         super().__init__(
@@ -92,6 +92,7 @@ class Prometheus(PrometheusServer):
         first = f"http://{peers[0].http}"
         given = ROOT / "deploy" / "prometheus"
         config = yaml.safe_load((given / "prometheus.yml").read_text())
+        del config["global"]
         mesh, services = config["scrape_configs"]
         mesh["static_configs"] = [{"targets": [peer.http for peer in peers]}]
         [discovery] = services["http_sd_configs"]

@@ -10,6 +10,7 @@ import re
 import subprocess
 from collections.abc import Callable
 from functools import partial
+from math import ceil
 from typing import NamedTuple
 
 import pytest
@@ -232,7 +233,8 @@ async def scaling(fleet):
 async def steady_changes(fleet, *, rate, writers=None, seconds=2 * INTERVAL):
     fleet.mesh.network.fabric.add(Lag(0.1))
     turns = itertools.cycle(fleet.peers[:writers])
-    for number, peer in zip(range(round(rate * seconds)), turns, strict=False):
+    # With a spare second, so that both scrapes around the repeated half see the changes.
+    for number, peer in zip(range(ceil(rate * (seconds + 1))), turns, strict=False):
         peer.register("web", id=peer.name, port=80, metadata={"load": str(number)})
         await trio.sleep(1 / rate)
     fleet.scraper.repeat(seconds // 2, until=17 * _MINUTE)

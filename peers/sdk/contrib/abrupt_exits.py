@@ -14,6 +14,8 @@ from functools import wraps
 from types import FrameType
 from typing import NoReturn
 
+from gossamer.peers.inputs.windows import WINDOWS
+
 # In seconds: how long SIGTERM waits for a main thread that is busy outside Python.
 _MAX_SIGNAL_DELAY = 1.0
 # In seconds. A watchdog may call `os._exit` because threads hang, even in the peer's own.
@@ -37,7 +39,7 @@ def leave_before_exit(leave: Callable[[], None]) -> None:
             exit_now(status)
 
     os._exit = leave_and_exit
-    if _is_terminated_by_parent():
+    if not WINDOWS and _is_terminated_by_parent():  # there `terminate` sends no signal
         _leave_on_sigterm(leave)
 
 

@@ -17,6 +17,8 @@ from pathlib import Path
 from types import FrameType
 from typing import Any, NamedTuple
 
+from gossamer.peers.inputs.windows import existing_signals
+
 # The functions in which servers run a worker that `multiprocessing` has started.
 _WORKERS = {
     ("uvicorn._subprocess", "subprocess_started"),
@@ -280,7 +282,7 @@ def is_exiting() -> bool:
     """Return whether the caller is an exit function, a hook of the exit, or handles a stop."""
     if not threading.main_thread().is_alive() or isinstance(sys.exception(), SystemExit):
         return True
-    handlers = map(signal.getsignal, (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT))
+    handlers = map(signal.getsignal, existing_signals("SIGTERM", "SIGINT", "SIGQUIT"))
     functions = [call for handler in handlers for call in (handler, type(handler).__call__)]
     codes = [getattr(function, "__code__", None) for function in functions]
     return any(frame.f_code in codes for _, frame in _callers())

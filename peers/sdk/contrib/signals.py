@@ -23,6 +23,7 @@ from types import FrameType
 from typing import Any, ClassVar
 
 from gossamer.peers.inputs.stop_signals import RepeatFilter
+from gossamer.peers.inputs.windows import signal_own_process
 
 from .masters import uwsgi
 
@@ -282,7 +283,7 @@ class _Gate:
     def _send_again(self, number: int) -> None:
         self._is_ready = True
         if not self._is_passed_on and threading.main_thread().is_alive():
-            os.kill(os.getpid(), number)
+            signal_own_process(number)
 
 
 def _in_main_thread() -> bool:

@@ -17,6 +17,7 @@ from gossamer.cli.common.failures import NegativeAnswer, UserError, tidy
 from gossamer.cli.common.options import json_option, peer_options
 from gossamer.cli.common.output import note, print_json, say, show_pairs
 from gossamer.peers.inputs import routes
+from gossamer.peers.inputs.windows import WINDOWS
 
 if TYPE_CHECKING:
     from gossamer.peers import ConfigError, PeerConfig
@@ -84,7 +85,7 @@ class _Findings(NamedTuple):
 
 async def _check_as_peer(config: PeerConfig) -> _Findings:
     findings = await _check(config)
-    if os.geteuid() == 0 and (owner := _peer_owner(config)) is not None:
+    if not WINDOWS and os.geteuid() == 0 and (owner := _peer_owner(config)) is not None:
         # The first pass has imported all code, which this user may be unable to read.
         with _as_owner(owner):
             findings = await _check(config)

@@ -8,6 +8,7 @@ all files without usable keys get the same answer, and only the log has the reas
 
 import logging
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any, Required, TypedDict
 
 from gossamer.peers.model import BadInput, KeyName, KeysJson
@@ -77,7 +78,7 @@ class KeyRoutes:
             raise HttpError(400, 'Give either the "file" of keys to add, or "plain": true.', "file")
         if plain:
             self._operator.keys.add_plain()
-        elif isinstance(file, str) and file.startswith("/") and "\0" not in file:
+        elif isinstance(file, str) and Path(file).is_absolute() and "\0" not in file:
             self._add_file(file)
         else:
             raise HttpError(400, "file must be the absolute path of a key file.", "file")

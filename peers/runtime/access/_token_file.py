@@ -270,7 +270,7 @@ def _check_readable(field: str, path: Path) -> None:
     try:
         if not path.is_file():
             raise ConfigError(field, f"{field} {path} is not a file: check the path")
-        os.close(os.open(path, os.O_RDONLY | os.O_CLOEXEC))
+        os.close(os.open(path, os.O_RDONLY))
     except OSError as error:
         raise ConfigError(
             field, f"{field} {path} cannot be read ({error.strerror}): check its permissions"

@@ -169,4 +169,4 @@ def _is_writable(path: Path) -> bool:
 
 
 def _may(path: Path, mode: int) -> bool:
-    return os.access(path, mode, effective_ids=True)
+    return os.access(path, mode, effective_ids=os.access in os.supports_effective_ids)

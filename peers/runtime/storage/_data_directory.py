@@ -34,6 +34,7 @@ from typing import Self
 
 from gossamer.gossip import EPOCH_LIMIT, EPOCH_REACH, Parted, compose, describe_time, the_setting
 from gossamer.peers.inputs.forks import when_forked
+from gossamer.peers.inputs.windows import O_BINARY, has_file_locks, lock_file, read_at, write_at
 from gossamer.peers.model import ConfigError, format_mesh_id
 from gossamer.peers.state.disk import StoredIdentity, read_mesh_ids
 from gossamer.peers.system.files import read_file, remove_leftovers, write_whole
@@ -100,13 +101,10 @@ class DataDirectory(StoredIdentity):
         Raises `ConfigError` for `data_dir` if it is in use, belongs to a peer of another name, or
         cannot be written.
         """
-        try:
-            # Some systems lack this module, and a peer without a data directory does not need it.
-            import fcntl
-        except ImportError:
+        if not has_file_locks():
             raise ConfigError(
                 "data_dir", "data_dir needs file locks, which this system lacks: omit it"
-            ) from None
+            )
         path = Path(directory)
         try:
             if (path / REFUSED).exists():
@@ -117,7 +115,7 @@ class DataDirectory(StoredIdentity):
         except OSError as error:
             raise _unusable(path, error) from error
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            lock_file(lock)
             storage = cls(path, name, lock, cluster)
         except BlockingIOError:
             os.close(lock)
@@ -272,7 +270,7 @@ class DataDirectory(StoredIdentity):
                 with (self._directory / LOCK).open("r+b") as file:
                     file.write(sign)
             else:
-                os.pwrite(self._lock, sign, 0)
+                write_at(self._lock, sign, 0)
 
     def close(self) -> None:
         """Unlock the directory."""
@@ -328,11 +326,9 @@ class DataDirectory(StoredIdentity):
 
 def is_in_use(directory: Path) -> bool:
     """Return whether a peer has locked a data directory."""
-    import fcntl
-
     try:
         with (directory / LOCK).open("rb") as lock:
-            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            lock_file(lock.fileno(), shared=True)
     except (BlockingIOError, FileNotFoundError) as error:
         return isinstance(error, BlockingIOError)
     return False
@@ -340,17 +336,17 @@ def is_in_use(directory: Path) -> bool:
 
 def _open_lock(path: Path) -> int:
     try:
-        return os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        return os.open(path, os.O_RDWR | os.O_CREAT | O_BINARY, 0o600)
     except OSError as error:
         if error.errno != errno.EROFS or not path.exists():
             raise
         # That is enough to lock the directory and read the earlier life.
-        return os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        return os.open(path, os.O_RDONLY | O_BINARY)
 
 
 def _is_writable(descriptor: int) -> bool:
     try:
-        os.pwrite(descriptor, b"", 0)
+        write_at(descriptor, b"", 0)
     except OSError:
         return False
     return True
@@ -363,7 +359,7 @@ def _format_sign(wall: float) -> str:
 
 def _read_sign(lock: int) -> float | None:
     try:
-        return float(os.pread(lock, 20, 0))
+        return float(read_at(lock, 20, 0))
     except (OSError, ValueError):
         return None
 

@@ -23,6 +23,7 @@ from pathlib import Path
 from tempfile import gettempdir
 from typing import NamedTuple
 
+from gossamer.peers.inputs.windows import WINDOWS, replace_file
 from gossamer.peers.model import BadInput, BadText, parse_toml
 from gossamer.peers.state.disk import StoredState, mesh_of
 from gossamer.peers.system.files import (
@@ -101,7 +102,7 @@ def save_snapshot(directory: Path, file: Path) -> Snapshot:
             os.fsync(output.fileno())
         with scratch_directory(scratch, _SCRATCH) as staging:
             snapshot = _unpack(partial, staging, label=f"the data in {directory}")
-        partial.replace(file)
+        replace_file(partial, file)
     sync_directory(file.parent)
     return snapshot
 
@@ -196,7 +197,7 @@ def _key_files(directory: Path) -> Iterator[str]:
         name = path.relative_to(directory)
         is_hidden = any(part.startswith(".") for part in name.parts)
         if not is_hidden and path.is_file() and _is_key_file(path):
-            yield str(name)
+            yield name.as_posix()
 
 
 def _is_key_file(path: Path) -> bool:
@@ -294,23 +295,30 @@ def _require_unused(directory: Path) -> None:
 
 def _install(source: Path, directory: Path, name: str, rollback: ExitStack) -> None:
     """Link a staged file into the directory, with the directory's owner."""
-    target, owner = directory / name, directory.stat()
+    target = directory / name
     if target.exists():
         if _sha256(target) != _sha256(source):
             raise BadInput("data_dir", f"{target} differs from the snapshot's copy: move it away")
         return
     if not target.resolve().is_relative_to(directory.resolve()):
         raise BadInput("data_dir", f"{target} links out of the data directory: remove the link")
-    group = owner.st_gid if os.geteuid() == 0 else -1
     for parent in reversed(target.parents):
         if not parent.exists():
             parent.mkdir(mode=0o700)
             rollback.callback(parent.rmdir)
-            os.chown(parent, owner.st_uid, group, follow_symlinks=False)
-    with source.open("rb") as file:
-        os.fchmod(file.fileno(), 0o600)
-        os.fchown(file.fileno(), owner.st_uid, group)
+            if not WINDOWS:
+                os.chown(parent, *_owner_of(directory), follow_symlinks=False)
+    with source.open("r+b" if WINDOWS else "rb") as file:  # Windows syncs only writable files
+        if not WINDOWS:
+            os.fchmod(file.fileno(), 0o600)
+            os.fchown(file.fileno(), *_owner_of(directory))
         os.fsync(file.fileno())
     os.link(source, target)  # unlike a rename, it never overwrites
     rollback.callback(target.unlink)
     sync_directory(target.parent)
+
+
+def _owner_of(directory: Path) -> tuple[int, int]:
+    """Return the user and the group for new files; only root can choose the group."""
+    status = directory.stat()
+    return status.st_uid, status.st_gid if os.geteuid() == 0 else -1

@@ -8,6 +8,9 @@ Anyone who can read a file with keys or tokens has the secrets, and anyone who c
 choose them. So it must belong to the peer's own user or to root, and no other user may have
 access. If it belongs to root, its group may read it: container platforms mount secrets like this
 for a peer that does not run as root.
+
+On Windows, files have access lists in place of modes and owners. These are not checked, and
+temporary files are neither locked nor removed later.
 """
 
 import errno
@@ -23,6 +26,7 @@ from typing import Any, BinaryIO
 
 from gossamer.gossip import frozen
 from gossamer.peers.inputs import at_home
+from gossamer.peers.inputs.windows import O_BINARY, O_NOFOLLOW, O_NONBLOCK, WINDOWS, replace_file
 from gossamer.peers.model import BadText, ConfigError, parse_toml
 
 from ._disk_waits import waiting_for_disk
@@ -81,22 +85,29 @@ def writing_whole(
     try:
         # Rename the file before closing it, because the lock ends with the descriptor.
         with os.fdopen(descriptor, "wb") as file:
-            for user, group in ((-1, owner[1]), (owner[0], -1)) if owner else ():
-                with suppress(PermissionError):
-                    os.fchown(descriptor, user, group)
-            # The umask may have removed bits of the mode.
-            os.fchmod(descriptor, mode)
+            if not WINDOWS:
+                _set_access(descriptor, mode, owner)
             yield file, temporary
             file.flush()
             os.fsync(descriptor)
+            if WINDOWS:  # it renames no open file
+                file.close()
             if replace:
-                temporary.replace(path)
+                replace_file(temporary, path)
             else:
                 # Unlike a rename, a link fails if the file exists.
                 os.link(temporary, path)
     finally:
         temporary.unlink(missing_ok=True)
     sync_directory(path.parent)
+
+
+def _set_access(descriptor: int, mode: int, owner: tuple[int, int] | None) -> None:
+    for user, group in ((-1, owner[1]), (owner[0], -1)) if owner else ():
+        with suppress(PermissionError):
+            os.fchown(descriptor, user, group)
+    # The umask may have removed bits of the mode.
+    os.fchmod(descriptor, mode)
 
 
 def remove_leftovers(path: Path) -> None:
@@ -121,6 +132,10 @@ def scratch_directory(parent: Path, prefix: str) -> Iterator[Path]:
     """Yield a private, temporary directory; first remove those that killed processes left."""
     from tempfile import TemporaryDirectory
 
+    if WINDOWS:  # it cannot lock a directory
+        with TemporaryDirectory(prefix=prefix, dir=parent) as name:
+            yield Path(name)
+        return
     for path in parent.glob(prefix + "[a-z0-9_]" * 8):
         with suppress(OSError):  # another process removed it first
             _remove_abandoned(path, stat.S_IFDIR)
@@ -144,7 +159,7 @@ def _is_temporary(name: str, of: str) -> bool:
 
 
 def _open_temporary(path: Path, mode: int) -> tuple[Path, int]:
-    flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW
+    flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | O_NOFOLLOW | O_BINARY
     while True:
         temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}{_END}")
         descriptor = os.open(temporary, flags, mode)
@@ -158,7 +173,7 @@ def _open_temporary(path: Path, mode: int) -> tuple[Path, int]:
 def _remove_abandoned(temporary: Path, file_type: int = stat.S_IFREG) -> bool:
     """Remove a temporary file or directory if it is this user's and no live process uses it."""
     status, is_directory = temporary.lstat(), file_type == stat.S_IFDIR
-    if stat.S_IFMT(status.st_mode) != file_type or status.st_uid != os.geteuid():
+    if WINDOWS or stat.S_IFMT(status.st_mode) != file_type or status.st_uid != os.geteuid():
         return False
     access = os.O_RDONLY if is_directory else os.O_RDWR
     descriptor = os.open(temporary, access | os.O_CLOEXEC | os.O_NOFOLLOW)
@@ -219,7 +234,7 @@ class SecretFiles:
         """Return the content of a file; raises `ConfigError`, also if other users may open it."""
         try:
             # `O_NONBLOCK` because a start must not hang if the path is a pipe.
-            descriptor = os.open(at_home(path), os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
+            descriptor = os.open(at_home(path), os.O_RDONLY | O_NONBLOCK | O_BINARY)
         except OSError as error:
             raise self.unusable(path, "cannot be read", error) from None
         try:
@@ -254,6 +269,8 @@ class SecretFiles:
     def _check_owner(self, path: str | os.PathLike[str], found: os.stat_result) -> None:
         if not stat.S_ISREG(found.st_mode):
             raise self.wrong(path, "is not a file")
+        if WINDOWS:
+            return
         mode = stat.S_IMODE(found.st_mode)
         for_group = 0o040 if found.st_uid == 0 != os.geteuid() else 0
         if mode & 0o077 & ~for_group and not _is_of_fs_group(found):

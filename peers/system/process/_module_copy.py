@@ -16,6 +16,8 @@ from tempfile import TemporaryFile
 from types import ModuleType
 from typing import IO, TYPE_CHECKING, NamedTuple, cast
 
+from gossamer.peers.inputs.windows import read_at
+
 if TYPE_CHECKING:
     from importlib.abc import Loader
 
@@ -68,7 +70,7 @@ class ModuleCopy:
         self._file.write(_HEADER.pack(*map(len, fields)) + b"".join(fields))
 
     def _read(self, offset: int, size: int) -> bytes:
-        return os.pread(self._file.fileno(), size, offset)  # any thread may import
+        return read_at(self._file.fileno(), size, offset)  # any thread may import
 
     @cached_property
     def _index(self) -> dict[str, _Module]:

@@ -33,6 +33,7 @@ from ._kinds import (
     TcpCheck as TcpCheck,
     TtlCheck as TtlCheck,
     UdpCheck as UdpCheck,
+    require_runnable as require_runnable,
 )
 from ._need import Census as Census
 from ._portable_check_rules import (

@@ -5,12 +5,13 @@ import ssl
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 
 import trio
 
 from gossamer.gossip import show_value
+from gossamer.peers.inputs.windows import WINDOWS, describe_errno, refuse_on_windows
 from gossamer.peers.model import (
     ID_LENGTH,
     SERVICE_LENGTH,
@@ -57,7 +58,7 @@ async def connect(address: str, port: int) -> trio.abc.Stream:
     try:
         if (host := checking_host.get()) is not None and host.simulates(address):
             return await host.connect(address, port)
-        if literal is not None:
+        if literal is not None and not WINDOWS:  # there `getpeername` succeeds too early
             return await _connect_at_once(literal, port)
         return await trio.open_tcp_stream(address, port)
     except OSError as error:
@@ -91,7 +92,7 @@ def encrypt(
 def reason(error: OSError) -> str:
     """Return the text of the system; trio and Python put the address before it."""
     code = error.errno or 0
-    return (os.strerror(code) if code > 0 else error.strerror or str(error)).lower()
+    return (describe_errno(code) if code > 0 else error.strerror or str(error)).lower()
 
 
 # Reading the certificates of all authorities takes 10 ms.
@@ -216,7 +217,7 @@ class ProcessCheck:
         if self.started is not None:
             check_whole("started", self.started, 0, 1 << 62)
         if isinstance(self.process, str):
-            if not self.process.startswith("/"):
+            if not (self.process.startswith("/") or Path(self.process).is_absolute()):
                 raise BadInput(
                     "process",
                     f"process must be a PID or an absolute path, not {show_value(self.process)}",
@@ -229,6 +230,7 @@ class ProcessCheck:
 
     async def run(self, target: CheckTarget) -> str:
         """Look up the process."""
+        refuse_on_windows("a process check", CheckFailed)  # there `os.kill` sends Ctrl-C
         number = self._read_file() if isinstance(self.process, str) else self.process
         found = _look_up(number)
         if not _lives(number):
@@ -324,6 +326,7 @@ class CommandCheck:
 
     async def run(self, target: CheckTarget) -> str:
         """Run the command, and return the beginning of its output."""
+        refuse_on_windows("a script check", CheckFailed)
         kept = bytearray()
 
         def keep(piece: bytes) -> None:
@@ -339,3 +342,10 @@ class CommandCheck:
         if code != 0:
             raise CheckFailed(said or describe_status(code))
         return said
+
+
+def require_runnable(check: object, field: str) -> None:
+    """Raise `BadInput` for a check that this system cannot run."""
+    if isinstance(check, CommandCheck | ProcessCheck):
+        kind = "script" if isinstance(check, CommandCheck) else "process"
+        refuse_on_windows(f"a {kind} check", partial(BadInput, field))

@@ -44,7 +44,7 @@ from ._base import InMemoryHost, checking_host
 from ._consul_alias import NODE_CHECKS
 from ._definition import read_checks
 from ._function import FunctionCheck
-from ._kinds import CommandCheck, TtlCheck
+from ._kinds import CommandCheck, TtlCheck, require_runnable
 from ._portable_check_rules import Resolve, is_written_as, read_portable, write_portable
 from ._prober import ProbeLimits
 from ._response_times import CheckResult
@@ -172,7 +172,10 @@ class CheckScheduler:
         plans = read_checks(wanted.checks)
         if len(plans) + len(others) > CHECK_COUNT:
             raise BadInput("checks", f"an instance has at most {CHECK_COUNT} checks")
+        for plan in others:
+            require_runnable(plan.check, "check")
         for number, plan in enumerate(plans):
+            require_runnable(plan.check, f"checks[{number}]")
             if plan.name in {each.name for each in others}:
                 raise BadInput(
                     f"checks[{number}].name",

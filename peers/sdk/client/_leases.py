@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any
 
 from gossamer.peers.api_client import ApiRequest
 from gossamer.peers.inputs import Json, routes
+from gossamer.peers.inputs.windows import WINDOWS
 from gossamer.peers.model import (
     STILL_RUNNING,
     UNNAMED,
@@ -447,6 +448,10 @@ def read_plan(fields: Json) -> CheckPlan | None:
         raise BadInput("check", "check must return its result, and not yield")
     if fields.get("permanent"):
         raise BadInput("check", "a permanent instance outlives this program: define its checks=")
+    if WINDOWS and isinstance(check, Check):
+        from gossamer.peers.runtime.health import require_runnable
+
+        require_runnable(check, "check")
     return CheckPlan(check=check, **given)
 
 

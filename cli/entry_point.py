@@ -27,6 +27,7 @@ from gossamer.cli.common.failures import INTERRUPTED, sentence, tidy
 from gossamer.cli.common.garbage import skip_last_collection
 from gossamer.cli.common.options import server
 from gossamer.cli.common.standard_streams import finish_streams, prepare_streams
+from gossamer.peers.inputs.windows import WINDOWS, needs_wsl
 
 SECTIONS: dict[str, dict[str, str]] = {
     "First steps": {
@@ -281,10 +282,8 @@ def end(error: BaseException, typed: Sequence[str] = ()) -> int:
         case MemoryError():
             _say("This command ran out of memory; free some, or give the command less to do.")
             return 1
-    if sys.platform == "win32" and _is_missing_name(error):
-        from gossamer.peers.system.process import SYSTEMS
-
-        _say(tidy(SYSTEMS))
+    if WINDOWS and _is_missing_name(error):
+        _say(tidy(needs_wsl("this")))
         return 2
     what = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
     what = " ".join(what.split())[:200]

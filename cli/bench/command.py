@@ -5,9 +5,10 @@ from __future__ import annotations
 import click
 
 from gossamer.cli.common.click_classes import CommandGroup
-from gossamer.cli.common.failures import NegativeAnswer
+from gossamer.cli.common.failures import NegativeAnswer, UserError
 from gossamer.cli.common.options import json_option
 from gossamer.cli.common.output import print_json
+from gossamer.peers.inputs.windows import refuse_on_windows
 
 
 @click.group("bench", cls=CommandGroup, short_help="Measure what Gossamer costs on this machine.")
@@ -26,6 +27,7 @@ def cost(as_json: bool) -> None:
 
     Runs eight peers for 30 s. Exits with 1 if other load disturbs the measurement.
     """
+    refuse_on_windows("this", UserError)
     from dataclasses import asdict
 
     from gossamer.cli.common.progress import ProgressBar

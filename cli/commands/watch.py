@@ -27,6 +27,7 @@ from gossamer.cli.common.output import STYLES, natural, note, print_json
 from gossamer.cli.common.regions import find_regions, region_option
 from gossamer.peers.inputs import REGISTERED_FIELDS, Json, routes
 from gossamer.peers.inputs.event_text import split_event
+from gossamer.peers.inputs.windows import existing_signals, refuse_on_windows
 
 from .lookup import address, portless_hint, remark
 
@@ -83,6 +84,8 @@ def watch(
     With --json, each line is a complete lookup. --exec runs once per service at the start, then
     after changes: one run at a time, with the latest state. Exits with 3 if the connection is lost.
     """
+    if command is not None:
+        refuse_on_windows("a command for --exec", UserError)
     client = PeerClient(peer)
     try:
         find_regions(client, region)
@@ -294,7 +297,7 @@ def _line(what: str, service: str, instance: Json, why: str) -> None:
 # reader. The command has a process group of its own, so that a signal which ends this process can
 # end everything that the command has started.
 
-_ENDING = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if hasattr(signal, name)]
+_ENDING = existing_signals("SIGTERM", "SIGHUP")
 # macOS raises the second for a process group that has only zombies.
 _GROUP_HAS_ENDED = (ProcessLookupError, PermissionError)
 # Seconds until a command that ignores such a signal is killed.

@@ -5,9 +5,10 @@ Embedded peers serve no HTTP by default, so commands and the dashboard need such
 
 from __future__ import annotations
 
-import errno
 import socket
 from typing import TYPE_CHECKING
+
+from gossamer.peers.inputs.windows import PORT_TAKEN
 
 from .suggestions import suggest
 
@@ -64,5 +65,5 @@ def _is_taken(host: str, port: int) -> bool:
         with socket.socket(family, socket.SOCK_DGRAM) as trial:
             trial.bind((host, port))
     except OSError as error:
-        return error.errno == errno.EADDRINUSE
+        return error.errno in PORT_TAKEN
     return False

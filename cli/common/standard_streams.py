@@ -21,6 +21,8 @@ from contextlib import suppress
 from threading import Condition, Thread
 from typing import TextIO
 
+from gossamer.peers.inputs.windows import WINDOWS
+
 # The size of the buffer, in bytes.
 BUFFER_LIMIT = 1_000_000
 # Seconds that a command waits at its end until the last lines are written.
@@ -161,7 +163,7 @@ class NonBlockingStream(io.TextIOBase):
             return 0
         if sys.is_finalizing():
             # A thread that starts now would never run, and block this one.
-            if select.select([], [self._descriptor], [], 0)[1]:
+            if WINDOWS or select.select([], [self._descriptor], [], 0)[1]:
                 self._write(data)
             return len(text)
         with self._changed:

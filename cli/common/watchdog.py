@@ -16,6 +16,7 @@ from types import FrameType
 import trio
 
 from gossamer.peers.inputs.stop_signals import RepeatFilter
+from gossamer.peers.inputs.windows import WINDOWS
 
 from .failures import INTERRUPTED
 from .standard_streams import finish_streams
@@ -61,6 +62,11 @@ def stop_on_signal(stop: Callable[[], object]) -> Iterator[None]:
 @contextmanager
 def receive_signals(*numbers: int) -> Iterator[AsyncIterator[int]]:
     """As `trio.open_signal_receiver`, but unread signals do not kill the process at the end."""
+    if not numbers:
+        sender, receiver = trio.open_memory_channel[int](0)
+        with sender:
+            yield receiver
+        return
     handlers = {number: signal.signal(number, signal.SIG_IGN) for number in numbers}
     try:
         with trio.open_signal_receiver(*numbers) as signals:
@@ -76,6 +82,9 @@ def exit_if_spinning() -> Iterator[None]:
 
     Only the CPU time of the loop's thread counts, so a suspended host or a slow disk has no effect.
     """
+    if WINDOWS:  # it has no such timer
+        yield
+        return
     token = trio.lowlevel.current_trio_token()
     passed_at = time.thread_time()
 

@@ -28,6 +28,7 @@ from gossamer.cli.common.options import (
 )
 from gossamer.cli.common.output import note
 from gossamer.cli.common.standard_streams import never_wait
+from gossamer.peers.inputs.windows import refuse_on_windows
 
 if TYPE_CHECKING:
     from gossamer.peers import PeerConfig
@@ -177,12 +178,8 @@ def exec_command(
     from gossamer.peers import GossamerError
     from gossamer.peers.runtime.health import read_plan
     from gossamer.peers.runtime.settings import variable_for
-    from gossamer.peers.system.process import check_system
 
-    try:
-        check_system()
-    except GossamerError as error:
-        raise UserError(str(error)) from error
+    refuse_on_windows("this", UserError)
 
     from ._specs import CommandSpec
     from ._supervisor import supervise

@@ -14,6 +14,7 @@ from gossamer.cli.common.completion import suggest_files
 from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.options import Seconds, ports_by_name
 from gossamer.cli.envoy.upstream_option import upstream_option
+from gossamer.peers.inputs.windows import refuse_on_windows
 
 from ._tls_options import TLS_OPTIONS, read_verified, take_tls_options
 from .command import exec_command
@@ -86,6 +87,7 @@ def sidecar(
     For raw TCP, give --scheme tcp to the server and --upstream to its callers. If --config enables
     tokens or TLS, Envoy uses --token-file, --cert and --key.
     """
+    refuse_on_windows("this", UserError)
     own_port = _read_own_port(given, inbound)
     if own_port is not None and not any(given[each] for each in _CHECKS):
         given["check_tcp"] = True

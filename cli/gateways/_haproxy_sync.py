@@ -7,7 +7,9 @@ from collections.abc import AsyncIterator, Mapping
 import trio
 
 from gossamer.cli.common.daemon import notify_ready
+from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.output import note
+from gossamer.peers.inputs.windows import refuse_on_windows
 from gossamer.peers.model import FilterFields
 
 from ._haproxy import name_of, read_servers, servers_of, steps
@@ -121,6 +123,11 @@ class RuntimeApi:
     def __init__(self, socket: str) -> None:
         """`socket` is a path, or HOST:PORT."""
         self._socket = socket
+        host, colon, port = socket.rpartition(":")
+        is_tcp = colon and port.isdecimal() and "/" not in socket
+        self._address = (host.strip("[]"), int(port)) if is_tcp else None
+        if self._address is None:
+            refuse_on_windows("HAProxy at a Unix socket", UserError)
 
     def __str__(self) -> str:
         return self._socket
@@ -146,7 +153,6 @@ class RuntimeApi:
         return answer.decode("utf-8", "replace").strip()
 
     async def _connect(self) -> trio.SocketStream:
-        host, colon, port = self._socket.rpartition(":")
-        if colon and port.isdecimal() and "/" not in self._socket:
-            return await trio.open_tcp_stream(host.strip("[]"), int(port))
+        if self._address is not None:
+            return await trio.open_tcp_stream(*self._address)
         return await trio.open_unix_socket(self._socket)

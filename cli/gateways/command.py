@@ -24,6 +24,7 @@ from gossamer.cli.common.options import (
 )
 from gossamer.cli.common.output import note
 from gossamer.peers.inputs import split_authority
+from gossamer.peers.inputs.windows import refuse_on_windows
 
 if TYPE_CHECKING:
     import trio
@@ -89,6 +90,7 @@ def render(
     If a possibly partitioned peer shows no instances, OUT keeps the known ones. --once then exits
     with 1, or with 3 if no peer responds.
     """
+    refuse_on_windows("this", UserError)
     if str(out) == "-" and not once:
         raise click.UsageError("Only --once can write to stdout; name a file, or add --once.")
     try:
@@ -227,6 +229,7 @@ def sync(
     from ._pools import Pools
     from ._service_watch import ServiceWatch
 
+    api = RuntimeApi(socket)
     filters: FilterFields = {"tag": tags, "metadata": metadata, "zone": zone}
     try:
         Filter.read(**filters)
@@ -239,7 +242,7 @@ def sync(
         )
         async with trio.open_nursery() as nursery:
             await nursery.start(following.serve)
-            await HaproxySync(following, RuntimeApi(socket), backends, filters, parameters).serve()
+            await HaproxySync(following, api, backends, filters, parameters).serve()
 
     run_until_stopped(work)
 

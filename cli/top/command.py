@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import select
 import sys
 from types import TracebackType
 from typing import Any, Self
@@ -16,6 +14,7 @@ from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.options import failing_first_option, namespace_option, peer_option
 from gossamer.cli.common.output import console, terminal
 from gossamer.cli.common.suggestions import suggest
+from gossamer.peers.inputs.windows import WINDOWS, read_keys
 
 # Seconds between two frames if no key is pressed.
 _FRAME = 0.5
@@ -87,6 +86,8 @@ class Keyboard:
         self._descriptor = sys.stdin.fileno()
 
     def __enter__(self) -> Self:
+        if WINDOWS:
+            return self
         import termios
         import tty
 
@@ -100,9 +101,9 @@ class Keyboard:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        import termios
-
         if self._before is not None:
+            import termios
+
             termios.tcsetattr(self._descriptor, termios.TCSADRAIN, self._before)
 
     def read(self, seconds: float) -> list[str]:
@@ -110,9 +111,7 @@ class Keyboard:
 
         A key is a character, or a name such as `up`.
         """
-        if not select.select([self._descriptor], [], [], seconds)[0]:
-            return []
-        return split_keys(os.read(self._descriptor, 1024).decode("utf-8", "replace"))
+        return split_keys(read_keys(self._descriptor, seconds))
 
 
 def split_keys(text: str) -> list[str]:

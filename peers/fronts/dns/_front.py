@@ -1,6 +1,5 @@
 """The name server of a peer: its sockets and its metrics."""
 
-import errno
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -8,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from gossamer.peers.inputs.windows import PORT_TAKEN
 from gossamer.peers.model import DnsConfig
 from gossamer.peers.model.api import Kind, Metric, Statistic, counter, family, gauge
 from gossamer.peers.system.process import Refusals, open_listeners
@@ -108,7 +108,7 @@ async def _bind(host: str, port: int) -> tuple[list[trio.SocketListener], list[P
                 opened.own.close()
             for listener in listeners:
                 await listener.aclose()
-            if port or error.errno != errno.EADDRINUSE or attempt == _ATTEMPTS:
+            if port or error.errno not in PORT_TAKEN or attempt == _ATTEMPTS:
                 raise
         else:
             return listeners, sockets

@@ -18,10 +18,10 @@ from typing import Protocol
 import trio
 
 from gossamer.gossip import Address, Kind, Metric, Statistic, family
-from gossamer.peers.model import HostAddress, numeric
+from gossamer.peers.inputs.windows import PORT_TAKEN, WINDOWS, prepare_to_bind
+from gossamer.peers.model import HostAddress, is_loopback, numeric
 from gossamer.peers.system.process import (
     PatientListener,
-    check_system,
     close_when_forked,
     open_socket,
 )
@@ -146,6 +146,8 @@ _DATAGRAM_LIMIT = 65535
 # bookkeeping units on some systems. The kernel caps the value at its own limit.
 _RECEIVE_BUFFER = 1 << 20
 _BACKLOG = 128
+# In seconds; an open port on loopback accepts at once.
+_LOOPBACK_SEED_TIMEOUT = 0.1
 # Port 0: the kernel picks a free UDP port; the same port may be in use for TCP.
 _FREE_PORT_ATTEMPTS = 32
 # A host without IPv6, or one that forbids it.
@@ -225,10 +227,9 @@ class Network(Protocol):
 
 
 class SocketNetwork:
-    """The real network; raises `Unavailable` on a system on which no peer runs."""
+    """The real network."""
 
     def __init__(self) -> None:
-        check_system()
         self._addresses: Sequence[HostAddress] = ()
 
     async def bind(self, host: str, port: int) -> Endpoint:
@@ -252,7 +253,7 @@ class SocketNetwork:
                 listener = _open(literal, datagrams.getsockname()[1], socket.SOCK_STREAM)
             except OSError as error:
                 datagrams.close()
-                if error.errno != errno.EADDRINUSE or attempt == attempts - 1:
+                if error.errno not in PORT_TAKEN or attempt == attempts - 1:
                     raise
             else:
                 return SocketEndpoint(datagrams, listener)
@@ -366,8 +367,8 @@ class SocketEndpoint:
                 size, sender = self._datagrams.recvfrom_into(self._buffer)
             except BlockingIOError:
                 break
-            except ConnectionRefusedError:
-                continue  # the error queue has the address
+            except (ConnectionRefusedError, ConnectionResetError):
+                continue  # of an earlier datagram; on Linux, the error queue has the address
             except OSError:
                 self._counters["receive_errors"] += 1
                 continue
@@ -418,6 +419,19 @@ class SocketEndpoint:
         await self._listener.aclose()
 
 
+async def connect_to_seed(endpoint: Endpoint, to: Address) -> trio.abc.Stream:
+    """As `Endpoint.connect`, but on Windows, a brief silence on loopback counts as a refusal.
+
+    Windows retries a refused connection for 2 s, and a local peer tries 20 ports. Use this only
+    to join, which is repeated: elsewhere a refusal is evidence that a member is dead.
+    """
+    if not (WINDOWS and isinstance(endpoint, SocketEndpoint) and is_loopback(to[0])):
+        return await endpoint.connect(to)
+    with trio.move_on_after(_LOOPBACK_SEED_TIMEOUT):
+        return await endpoint.connect(to)
+    raise ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused")
+
+
 # `sendto` would resolve a host name by DNS, and block. Members' addresses come from the network;
 # the core checks that they are numeric, and this checks it once more.
 @lru_cache(maxsize=8192)
@@ -437,10 +451,8 @@ def _open(host: str, port: int, kind: socket.SocketKind) -> socket.socket:
         opened.setblocking(False)
         if family == socket.AF_INET6 and host == "::":
             _share_with_ipv4(opened)
-        if kind == socket.SOCK_STREAM:
-            # Only for ports in TIME_WAIT: a restart must not wait a minute for its own port.
-            opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        else:
+        prepare_to_bind(opened)
+        if kind == socket.SOCK_DGRAM:
             opened.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _RECEIVE_BUFFER)
         opened.bind((host, port))
         if kind == socket.SOCK_STREAM:

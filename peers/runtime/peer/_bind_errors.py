@@ -3,20 +3,21 @@
 import errno
 
 from gossamer.gossip import compose, the_setting
+from gossamer.peers.inputs.windows import PORT_TAKEN
 from gossamer.peers.model import ConfigError, format_address
 from gossamer.peers.system.process import RAISE
 
 
 def is_taken(error: Exception) -> bool:
     """Whether binding has failed because another socket uses the port."""
-    return isinstance(error, OSError) and error.errno == errno.EADDRINUSE
+    return isinstance(error, OSError) and error.errno in PORT_TAKEN
 
 
 def bind_error(field: str, host: str, port: int, error: Exception) -> ConfigError:
     """Return the error for an address that cannot be bound, which names the setting to change."""
     code = error.errno if isinstance(error, OSError) else None
     match code:
-        case errno.EADDRINUSE:
+        case _ if code in PORT_TAKEN:
             reason = f"port {port} is taken on {host}"
         case errno.EADDRNOTAVAIL:
             reason = f"{host} is not an address of this host"

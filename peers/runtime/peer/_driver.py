@@ -34,7 +34,7 @@ from gossamer.gossip import (
     measured,
     site_of,
 )
-from gossamer.peers.runtime.network import Endpoint, converse
+from gossamer.peers.runtime.network import Endpoint, connect_to_seed, converse
 from gossamer.peers.system.process import spare_descriptors
 
 from ._info import DRIVER
@@ -428,7 +428,10 @@ class Driver:
     async def _call(self, exchange: Exchange) -> None:
         try:
             with trio.fail_at(exchange.deadline):
-                stream = await self._endpoint.connect(exchange.address)
+                if exchange.purpose == "join":
+                    stream = await connect_to_seed(self._endpoint, exchange.address)
+                else:
+                    stream = await self._endpoint.connect(exchange.address)
         except (OSError, trio.TooSlowError) as error:
             self._counters["streams_failed"] += 1
             exchange.fail(_reason(error), trio.current_time())

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from gossamer.gossip import Address, Metric, compose, the_setting
+from gossamer.peers.inputs.windows import refuse_on_windows
 from gossamer.peers.model import (
     ConfigError,
     GossamerError,
@@ -288,7 +289,9 @@ FRONTS: Mapping[str, Callable[[Peer], Front]] = {
 
 
 def check_fronts(config: PeerConfig) -> None:
-    """Raise `ConfigError` if the configuration names an unknown front, or DNS would loop."""
+    """Raise `ConfigError` if a front is unknown, DNS would loop, or no audit log is possible."""
+    if config.audit_log is not None:
+        refuse_on_windows("a peer with an audit log", partial(ConfigError, "audit_log"))
     if "dns" in config.fronts:
         _refuse_itself(config)
     for name in config.fronts:

@@ -33,6 +33,7 @@ import trio
 
 from gossamer.gossip import Backoff, compose, slotted, the_command, the_setting
 from gossamer.peers.inputs import at_home
+from gossamer.peers.inputs.windows import refuse_on_windows
 from gossamer.peers.model import (
     FAILOVER,
     ConfigError,
@@ -79,6 +80,7 @@ async def check_handlers(config: PeerConfig, *, accepts_plain: bool | None = Non
 
     Without `accepts_plain`, it reads the key file to find that out.
     """
+    refuse_on_windows("a peer with handlers", lambda text: ConfigError("on", text))
     if not is_local(config.listens_at[0]):
         remedy = compose("or keep gossip on this host with 127.0.0.1 in ", the_setting("bind"))
         danger = "on lets each host that reaches the gossip port start commands here"

@@ -2,7 +2,8 @@
 
 Trio's own stream tries to receive before it waits, although a client has hardly ever sent its next
 request by then, and it passes the event loop once more after it has sent.
-Here only receiving passes the loop. Connections with TLS or in memory use their own methods.
+Here only receiving passes the loop. Connections with TLS or in memory use their own methods,
+and so do all on Windows, where a socket is not a file.
 """
 
 import os
@@ -10,12 +11,14 @@ from collections.abc import Sequence
 
 import trio
 
+from gossamer.peers.inputs.windows import WINDOWS
+
 from ._limits import PIECE_BYTES
 
 
 async def receive(stream: trio.abc.ReceiveStream, most: int) -> bytes:
     """Return the next bytes, up to `most`; raises the errors of `receive_some`."""
-    if type(stream) is not trio.SocketStream:
+    if WINDOWS or type(stream) is not trio.SocketStream:
         return bytes(await stream.receive_some(most))
     while True:
         await trio.lowlevel.wait_readable(stream.socket)
@@ -29,7 +32,7 @@ async def receive(stream: trio.abc.ReceiveStream, most: int) -> bytes:
 
 def send_at_once(stream: trio.abc.SendStream, parts: Sequence[bytes]) -> Sequence[bytes]:
     """Send what the system takes without a wait; return the rest."""
-    if type(stream) is not trio.SocketStream or sum(map(len, parts)) > PIECE_BYTES:
+    if WINDOWS or type(stream) is not trio.SocketStream or sum(map(len, parts)) > PIECE_BYTES:
         return parts
     data = b"".join(parts)
     try:

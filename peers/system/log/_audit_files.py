@@ -1,11 +1,11 @@
 """The files of the audit log. Calls may block, so after the start only its thread makes them."""
 
 import os
+import select
 import stat
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from select import PIPE_BUF
 
 _LINE_START = b'{"time": "'
 _BATCH_BYTES = 256 * 1024
@@ -29,7 +29,7 @@ class LineFile:
         self._size = 0
         # Such as a redirected /dev/stdout.
         self._was_deleted = os.fstat(self._descriptor).st_nlink == 0
-        self.batch_bytes = _BATCH_BYTES if self._is_regular else PIPE_BUF
+        self.batch_bytes = _BATCH_BYTES if self._is_regular else select.PIPE_BUF
         """The most bytes for one `append`; a pipe takes that many whole, or none."""
 
     def is_same(self, other: "LineFile") -> bool:

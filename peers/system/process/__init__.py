@@ -1,4 +1,4 @@
-"""The process of a peer: its components, its file descriptors, its forks and its system."""
+"""The process of a peer: its components, its file descriptors and its forks."""
 
 from ._clocks import is_virtual_clock as is_virtual_clock
 from ._file_threads import (
@@ -9,8 +9,6 @@ from ._file_threads import (
 from ._group_commit import GroupCommit as GroupCommit
 from ._installation import installation as installation
 from ._process import (
-    SYSTEMS as SYSTEMS,
-    check_system as check_system,
     close_when_forked as close_when_forked,
     collect_rarely as collect_rarely,
 )

@@ -1,4 +1,4 @@
-"""The process in which a peer runs: its system, its garbage collector, and its forks.
+"""The process in which a peer runs: its garbage collector, and its forks.
 
 A forked process has copies of a peer's sockets and locks. The copy of a socket would keep its
 port, or a client's connection, after the peer has closed it; the copy of a lock would keep a data
@@ -8,26 +8,12 @@ directory. So a forked process closes them.
 import gc
 import os
 import socket
-import sys
 from contextlib import suppress
 from typing import Any, TypeVar
 
 import trio
 
 from gossamer.peers.inputs.forks import when_forked
-from gossamer.peers.model import Unavailable
-
-SYSTEMS = (
-    "this needs Linux or macOS: on Windows run it in WSL, or ask a peer of another host, with"
-    " gossamer.client or --http HOST:PORT"
-)
-
-
-def check_system() -> None:
-    """Raise `Unavailable` on a system on which no peer runs."""
-    if sys.platform == "win32":
-        raise Unavailable(SYSTEMS)
-
 
 # The number of new objects before Python searches them for garbage; then the number of these
 # searches before one of older objects, and the number of those before one of all objects.

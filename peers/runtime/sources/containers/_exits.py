@@ -21,6 +21,7 @@ from gossamer.peers.runtime.sources import Api, ApiRefusal, ApiUnavailable
 PODMAN_API = "/v4.0.0/libpod"
 _NORMAL = frozenset(map(str, NORMAL_EXIT_CODES))
 _SIGKILL_CODE = "137"
+_SIGKILL = 9  # of the engine's Linux; Python for Windows lacks the name
 _PODMAN_MARKS_STOPS_SINCE = 5
 # In seconds. The removal of an instance waits for these requests.
 _REQUEST_TIMEOUT = 2.0
@@ -79,7 +80,7 @@ class Exits:
             return self._is_podman and event.action in ("stop", "restart")
         configured = str(container.get("Config", {}).get("StopSignal") or "TERM").upper()
         number = getattr(signal, f"SIG{configured.removeprefix('SIG')}", configured)
-        stop_signals = {str(signal.SIGTERM), str(signal.SIGKILL), str(number)}
+        stop_signals = {str(signal.SIGTERM), str(_SIGKILL), str(number)}
         return str(event.attributes.get("signal")) in stop_signals
 
     async def is_crash(self, event: Event) -> bool:

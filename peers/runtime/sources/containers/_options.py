@@ -1,9 +1,11 @@
 """The URL of an engine, and the options in its query."""
 
+from functools import partial
 from typing import NamedTuple
 from urllib.parse import parse_qsl, urlsplit
 
 from gossamer.peers.inputs import at_home
+from gossamer.peers.inputs.windows import refuse_on_windows
 from gossamer.peers.model import BadInput, ConfigError, clean_address, parse_address
 
 
@@ -31,6 +33,7 @@ def read_engine(text: str) -> tuple[str | tuple[str, int], EngineOptions]:
     try:
         url = urlsplit(text)
         if url.scheme == "unix" and url.path and url.netloc in {"", "~"}:
+            refuse_on_windows("an engine at a Unix socket", partial(ConfigError, "containers"))
             return at_home(url.netloc + url.path), _read_options(url.query)
         if url.scheme in {"tcp", "http"} and url.path in {"", "/"}:
             return parse_address(url.netloc, "containers"), _read_options(url.query)

@@ -12,6 +12,7 @@ from typing import Any
 
 from gossamer import __version__
 from gossamer.peers.inputs import Credentials, Server
+from gossamer.peers.inputs.windows import receive
 
 from ._credential_files import CredentialFiles
 from ._errors import certificate_refusal
@@ -157,7 +158,7 @@ class Connection:
             # A proxy may end a body by closing the connection.
             self.is_reusable = False
             yield self._read_bytes(len(self._received))
-            yield from iter(lambda: self.socket.recv(_RECEIVE_BYTES), b"")
+            yield from iter(lambda: receive(self.socket, _RECEIVE_BYTES), b"")
 
     def wait(self, timeout: float, other: socket.socket | None = None) -> bool:
         """Return whether there is input; wait for it, or for input at another socket."""
@@ -186,7 +187,7 @@ class Connection:
         return taken
 
     def _receive(self) -> None:
-        data = self.socket.recv(_RECEIVE_BYTES)
+        data = receive(self.socket, _RECEIVE_BYTES)
         if not data:
             raise ConnectionError("it closed the connection")
         self._received += data

@@ -12,6 +12,7 @@ import sys
 import time
 from _thread import allocate_lock
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -35,6 +36,7 @@ _seeking = allocate_lock()
 # In seconds.
 _RENAME_TIMEOUT = 1.0
 _POLL = 0.02
+_INTERRUPT_DELAY = 0.25
 # The second character of a special key, and what a terminal sends for that key.
 _SPECIAL_KEYS = {"H": "\x1b[A", "P": "\x1b[B", "I": "\x1b[5~", "Q": "\x1b[6~"}
 
@@ -83,7 +85,7 @@ def lock_file(descriptor: int, *, shared: bool = False) -> None:
         os.lseek(descriptor, _LOCKED_BYTE, os.SEEK_SET)
         try:
             msvcrt.locking(descriptor, msvcrt.LK_NBLCK, 1)
-        except PermissionError:
+        except OSError:  # EACCES, but Wine sets no number
             raise BlockingIOError(errno.EAGAIN, "the file is locked") from None
     else:
         import fcntl
@@ -133,6 +135,21 @@ def prepare_to_bind(opened: "socket.socket") -> None:
     elif opened.type == socket.SOCK_STREAM:
         # Only for ports in TIME_WAIT: a restart must not wait a minute for its own port.
         opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+
+
+def receive(opened: "socket.socket", size: int) -> bytes:
+    """As `recv`; Ctrl-C does not interrupt that on Windows, so there it waits in short steps."""
+    if not WINDOWS or (timeout := opened.gettimeout() or 0.0) <= _INTERRUPT_DELAY:
+        return opened.recv(size)
+    deadline = time.monotonic() + timeout
+    opened.settimeout(_INTERRUPT_DELAY)
+    try:
+        while time.monotonic() < deadline:
+            with suppress(TimeoutError):
+                return opened.recv(size)
+        raise TimeoutError("timed out")
+    finally:
+        opened.settimeout(timeout)
 
 
 def describe_errno(code: int) -> str:

@@ -38,6 +38,7 @@ More tests:
   lowest-short the part of it that CI runs: calls by name, encryption, exit codes
   newest       the smoke tests on the newest Python, and one without the GIL (needs micromamba)
   macos        the demo, the quick tests and the README in a model of macOS (as root)
+  windows      the wheel in Python for Windows, under Wine (as root)
   interop-own  our pages, helpers and files with real browsers, servers and gateways
   interop      that, and third-party programs: Eureka, Consul and Nacos clients, Envoy
   interop-all  the same with more clients, versions and faults, and pyright
@@ -115,7 +116,7 @@ WAITING := -n 5 $(BY_FILE)
 # `make test DURATIONS=FOLDER` prints the slowest tests, and writes the time of each.
 TIMED = $(if $(DURATIONS),--durations-file=$(DURATIONS)/$@.csv)
 
-CHECKS := docs newest behavior outside-ci-files outside-ci-lab interop-all lowest macos
+CHECKS := docs newest behavior outside-ci-files outside-ci-lab interop-all lowest macos windows
 
 # It continues after a failure, so that one run shows all of them, and adds a line for each part to
 # build/release-check.txt.
@@ -224,6 +225,10 @@ macos:
 	$(MAKE) --no-print-directory VENV=$(MACOS) demo </dev/null >/dev/null
 	GOSSAMER_EXTRAS=1 $(MACOS)/bin/pytest tests/test_start_pages.py -k readme
 	$(MACOS)/bin/pytest $(or $(TESTS),-n auto $(BY_FILE) -m quick)
+
+.PHONY: windows
+windows: $(VENV)/.installed-test-all
+	env -u CI PYTHON=$(BIN)/python tests/windows/wine $(BIN)/pytest $(or $(TESTS),tests/windows/test_wine.py)
 
 pictures: $(VENV)/.installed-test-all
 	@$(BIN)/python -m benchmarks pictures $${ALL:+--all "$$ALL"}

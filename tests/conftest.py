@@ -28,8 +28,9 @@ gc.set_threshold(20_000)
 
 pytest_plugins = ["campaigns.containment", "guarantees", "tiers", "durations"]
 
-# These tests need programs in other languages, which `make interop` builds before it runs them.
-collect_ignore = ["interop"]
+# These tests need programs in other languages, which `make interop` builds before it runs them;
+# `make windows` installs Wine.
+collect_ignore = ["interop", "windows"]
 
 # Background processes and those under nohup ignore these signals, and the processes that the tests
 # start would inherit that.

@@ -18,7 +18,7 @@ from typing import Protocol
 import trio
 
 from gossamer.gossip import Address, Kind, Metric, Statistic, family
-from gossamer.peers.inputs.windows import PORT_TAKEN, WINDOWS, prepare_to_bind
+from gossamer.peers.inputs.windows import PORT_TAKEN, prepare_to_bind
 from gossamer.peers.model import HostAddress, is_loopback, numeric
 from gossamer.peers.system.process import (
     PatientListener,
@@ -420,12 +420,12 @@ class SocketEndpoint:
 
 
 async def connect_to_seed(endpoint: Endpoint, to: Address) -> trio.abc.Stream:
-    """As `Endpoint.connect`, but on Windows, a brief silence on loopback counts as a refusal.
+    """As `Endpoint.connect`, but a brief silence on loopback counts as a refusal.
 
     Windows retries a refused connection for 2 s, and a local peer tries 20 ports. Use this only
     to join, which is repeated: elsewhere a refusal is evidence that a member is dead.
     """
-    if not (WINDOWS and isinstance(endpoint, SocketEndpoint) and is_loopback(to[0])):
+    if not (isinstance(endpoint, SocketEndpoint) and is_loopback(to[0])):
         return await endpoint.connect(to)
     with trio.move_on_after(_LOOPBACK_SEED_TIMEOUT):
         return await endpoint.connect(to)

@@ -34,6 +34,7 @@ from gossamer.gossip import (
     measured,
     site_of,
 )
+from gossamer.peers.inputs.windows import WINDOWS
 from gossamer.peers.runtime.network import Endpoint, connect_to_seed, converse
 from gossamer.peers.system.process import spare_descriptors
 
@@ -428,7 +429,7 @@ class Driver:
     async def _call(self, exchange: Exchange) -> None:
         try:
             with trio.fail_at(exchange.deadline):
-                if exchange.purpose == "join":
+                if WINDOWS and exchange.purpose == "join":
                     stream = await connect_to_seed(self._endpoint, exchange.address)
                 else:
                     stream = await self._endpoint.connect(exchange.address)

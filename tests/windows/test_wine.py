@@ -215,7 +215,7 @@ def test_a_data_directory_survives_a_kill_and_keeps_a_second_peer_out(windows):
         windows.run(f"gossamer {command}")
     windows.run("gossamer snapshot save saved.tar.gz --data-dir data")
     with Client() as client:
-        client.kv.put("size", "large")
+        client.kv.put("size", "large", durable=True)
     peer.kill()
 
     peer = windows.start_peer(f"{run} --bind 127.0.0.1:7940")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from math import ceil
@@ -42,6 +42,7 @@ from gossamer.simulations.scenario import (
     affects_hosts,
     event_name,
     is_group_word,
+    is_random,
     place_later_peers,
     resolve,
 )
@@ -80,6 +81,8 @@ class _TimelineEntry:
     until: float | None = None
     stopped: Sequence[int] = ()
     """The peers whose processes it ends."""
+    groups: Sequence[Sequence[int]] = ()
+    """The places of each of its groups; empty if it draws again in each repetition."""
 
     def error(self, cause: object) -> ScenarioError:
         name = event_name(self.action)
@@ -98,8 +101,8 @@ class Timeline:
     """Begins and ends the events of a scenario, and records both.
 
     `zero` is the beginning of the scenario, on the mesh's clock.
-    If an event repeats, random groups stay the same for faults of the network, so that a flapping
-    link is always the same link. For processes they are drawn again each time.
+    If an event repeats, a random group stays the same while one of its peers runs, so that a
+    flapping link is always the same link. Crashes, restarts, leaves and broadcasts draw again.
     Faults of the network also apply to peers that join one of their groups later.
     An event that cannot happen ends the run with a `ScenarioError`.
     """
@@ -150,8 +153,7 @@ class Timeline:
         """Yield each happening with its action, and its groups of places if they are fixed."""
         absent = range(len(self._world.peers), self._world.capacity)
         for happening, entry in zip(self.happenings(), self._entries, strict=True):
-            drawn = self._drawn.get(entry.number, ())
-            groups = [[place for place in group if place not in absent] for group in drawn]
+            groups = [[place for place in group if place not in absent] for group in entry.groups]
             yield happening, entry.action, groups
 
     def active_faults(self) -> list[_TimelineEntry]:
@@ -188,7 +190,7 @@ class Timeline:
             raise entry.error(error) from None
         chapter.what = chapter.what or entry.what
         self._entries.append(entry)
-        self.on_event(event, self._drawn.get(number) or [entry.stopped], chapter.times > 1)
+        self.on_event(event, entry.groups or [entry.stopped], chapter.times > 1)
         if undo is None:
             return
         self._opened += 1
@@ -405,7 +407,8 @@ class Timeline:
             for peer in range(len(world.peers))
             if world.present[peer] or world.peers[peer].state is ProcessState.CRASHED
         ]
-        entry.stopped = chosen = self._draw(action.who, stopped)
+        crashed = [peer for peer in stopped if not world.present[peer]]
+        entry.stopped = chosen = self._draw(action.who, stopped, crashed)
         manner = "gracefully" if action.graceful else "by a crash"
         entry.what = f"restarted {self._label(action.who, chosen)} {manner}"
         if action.lose_disk:
@@ -453,17 +456,29 @@ class Timeline:
     # Groups
 
     def _same(self, entry: _TimelineEntry, groups: Sequence[Group]) -> list[list[int]]:
-        """Return the places of each group, with peers that join it later; once for each event."""
-        if entry.number in self._drawn:
-            return self._drawn[entry.number]
+        """Return the places of each group; in a repetition, those of the last time."""
+        sides = self._drawn.get(entry.number)
+        running = set(self._numbers(self._world.active))
+        if sides is None or any(
+            is_random(group) and running.isdisjoint(side)
+            for group, side in zip(groups, sides, strict=True)
+        ):
+            sides = self._drawn[entry.number] = self._places(entry.action, groups)
+        entry.groups = sides
+        return sides
+
+    def _places(self, action: Action, groups: Sequence[Group]) -> list[list[int]]:
+        """Return the places of each group, with peers that join it later."""
         world, names = self._world, list(self._zones)
         current, future = names[: len(world.peers)], names[len(world.peers) :]
-        of_programs = affects_hosts(entry.action)
-        of_hosts = of_programs or isinstance(entry.action, SkewAction | DrainAction)
+        of_programs = affects_hosts(action)
+        of_hosts = of_programs or isinstance(action, SkewAction | DrainAction)
         named = groups
         sites = world.layout.peerless
         groups = [tuple(word for word in group if word not in sites) for group in named]
-        drawn = iter(self._resolve(list(filter(None, groups)), current, whole_hosts=of_hosts))
+        stopped = [peer for peer in range(len(current)) if not world.active[peer]]
+        asked = list(filter(None, groups))
+        drawn = iter(self._resolve(asked, current, stopped, whole_hosts=of_hosts))
         sides = [list(map(self._number, next(drawn))) if group else [] for group in groups]
         if of_hosts:
             self._check_hosts(sides)
@@ -472,25 +487,37 @@ class Timeline:
         for side, joining in zip(sides, later, strict=True):
             side.extend(map(self._number, joining))
         if of_programs:
-            is_cut = isinstance(entry.action, CutAction)
+            is_cut = isinstance(action, CutAction)
             peerless = world.layout.peerless_in(named, sides if is_cut else ())
             sides = [peers + hosts for peers, hosts in zip(sides, peerless, strict=True)]
-        self._drawn[entry.number] = sides
         return sides
 
-    def _draw(self, who: Group, candidates: Sequence[int]) -> list[int]:
+    def _draw(
+        self, who: Group, candidates: Sequence[int], stopped: Collection[int] = ()
+    ) -> list[int]:
         try:
-            [drawn] = self._resolve((who,), [f"p{peer}" for peer in candidates])
+            [drawn] = self._resolve((who,), [f"p{peer}" for peer in candidates], stopped)
         except ScenarioError as error:
             raise ScenarioError(f"among the peers that are left, {error}") from None
         return list(map(self._number, drawn))
 
     def _resolve(
-        self, groups: Sequence[Group], names: Sequence[str], *, whole_hosts: bool = False
+        self,
+        groups: Sequence[Group],
+        names: Sequence[str],
+        stopped: Collection[int],
+        *,
+        whole_hosts: bool = False,
     ) -> list[list[str]]:
-        hosts, regions = self._world.hosts, self._world.groups
         return resolve(
-            groups, names, self._zones, self._rng, hosts, regions, whole_hosts=whole_hosts
+            groups,
+            names,
+            self._zones,
+            self._rng,
+            self._world.hosts,
+            self._world.groups,
+            whole_hosts=whole_hosts,
+            stopped={f"p{peer}" for peer in stopped},
         )
 
     def _label(self, group: Group, peers: Sequence[int]) -> str:

@@ -16,6 +16,7 @@ from ._groups import (
     can_name_member as can_name_member,
     can_name_zone as can_name_zone,
     is_group_word as is_group_word,
+    is_random as is_random,
     named_groups as named_groups,
     peer_zones as peer_zones,
     place_later_peers as place_later_peers,

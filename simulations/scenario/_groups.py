@@ -2,6 +2,8 @@
 
 Names are resolved first, then random draws, then `rest`. A draw takes only peers that no group
 of the event names, so `[["p0"], ["3"], ["rest"]]` divides the mesh for every seed.
+A fault does nothing to a stopped peer, so a draw takes one only if too few others are free, and a
+percentage counts only the running peers.
 """
 
 from __future__ import annotations
@@ -297,11 +299,13 @@ def resolve(
     regions: Mapping[str, Sequence[int]] = _ONE_MESH,
     *,
     whole_hosts: bool = False,
+    stopped: Collection[str] = (),
 ) -> list[list[str]]:
     """Return the peers of each group, chosen from `names` and in that order.
 
     `zones` has the zone of each peer, and `hosts` the host of each peer that shares one.
     `regions` is as from `named_groups`. With `whole_hosts`, a draw never divides a host.
+    `stopped` has those of `names` that do not run.
     A peer that is not in `names`, since it has left or has not joined yet, is ignored.
     Raises `ScenarioError` for an empty group, for a peer in two groups, and if fewer peers exist
     than the groups draw.
@@ -317,15 +321,30 @@ def resolve(
                     f"groups {owner[name] + 1} and {place + 1} both have {name}: "
                     "a peer can be in only one of them"
                 )
-    _draw(items, chosen, names, owner, rng, hosts if whole_hosts else _ALONE)
-    rests = [place for place, group in enumerate(items) if _Rest() in group]
-    _check_rests(rests)
-    for place in rests:
-        chosen[place].update(name for name in names if name not in owner)
+    _draw(items, chosen, names, owner, rng, hosts if whole_hosts else _ALONE, stopped)
+    unplaced = {name for name in names if name not in owner}
+    for place in _rest_groups(items, only_stopped=unplaced.issubset(stopped)):
+        chosen[place] |= unplaced
     for place, found in enumerate(chosen):
         if not found:
             raise ScenarioError(f"no peer is in group {place + 1} ({', '.join(groups[place])})")
     return [[name for name in names if name in found] for found in chosen]
+
+
+def is_random(group: Group) -> bool:
+    """Return whether a group draws some of its peers."""
+    return any(_SHARE.fullmatch(word) or _NUMBER.fullmatch(word) for word in group)
+
+
+def _rest_groups(items: Sequence[Sequence[_Item]], *, only_stopped: bool) -> list[int]:
+    """Return the group that takes the peers that are left, if there is one."""
+    rests = [place for place, group in enumerate(items) if _Rest() in group]
+    _check_rests(rests)
+    if rests or not only_stopped:
+        return rests
+    # Percentages have divided all running peers; one that starts again must not connect the sides.
+    shares = [place for place, group in enumerate(items) if _Percentage in map(type, group)]
+    return shares[-1:] if len(items) > 1 else []
 
 
 def place_later_peers(
@@ -385,12 +404,13 @@ def _draw(
     owner: dict[str, int],
     rng: Random,
     hosts: Mapping[str, str],
+    stopped: Collection[str],
 ) -> None:
     for place, group in enumerate(items):
         for item in group:
             match item:
                 case _Percentage() as share:
-                    count = share.of(len(names)) if names else 0
+                    count = share.of(len(names) - len(stopped)) if names else 0
                 case _Number(count):
                     pass
                 case _:
@@ -402,18 +422,27 @@ def _draw(
                     f"cannot pick {count:,} peers out of {len(free):,}: ask for fewer, or for more"
                     " peers"
                 )
-            for name in _sample(free, count, hosts, rng):
+            for name in _sample(free, count, hosts, rng, stopped):
                 owner[name] = place
                 chosen[place].add(name)
 
 
-def _sample(free: Sequence[str], count: int, hosts: Mapping[str, str], rng: Random) -> list[str]:
-    """Draw `count` peers, rounded up to whole hosts."""
+def _sample(
+    free: Sequence[str], count: int, hosts: Mapping[str, str], rng: Random, stopped: Collection[str]
+) -> list[str]:
+    """Draw `count` peers, running ones first, rounded up to whole hosts."""
     by_host: dict[str, list[str]] = {}
     for name in free:
         by_host.setdefault(hosts.get(name, name), []).append(name)
+    running = {host: sum(name not in stopped for name in peers) for host, peers in by_host.items()}
+    live = [host for host in by_host if running[host]]
     drawn: list[str] = []
-    for peers in rng.sample(list(by_host.values()), min(count, len(by_host))):
-        if len(drawn) < count:
+    missing = count
+    for host in rng.sample(live, min(count, len(live))):
+        if missing > 0:
+            drawn += by_host[host]
+            missing -= running[host]
+    for host, peers in by_host.items():
+        if len(drawn) < count and not running[host]:
             drawn += peers
     return drawn

@@ -132,14 +132,26 @@ def _starts(report: SimulationReport) -> str:
 
 
 def _recovery(report: SimulationReport) -> list[str]:
-    times = report.recovery.times if report.recovery.times.count else report.healing.all_times()
+    healing = report.healing.all_times()
+    times = report.recovery.times if report.recovery.times.count else healing
     lines = []
-    if times.count:
+    # `healing_max` limits the longer of the two, so that one comes first.
+    if healing.max and times.max and _is_longer(healing.max, times.max):
+        lines.append(
+            f"{bounded(healing.max)} until all peers agreed after a partition"
+            " that another fault overlapped or followed"
+        )
+        lines.append(f"{_percentiles(times)} without the time in which faults were active")
+    elif times.count:
         faults = "the fault" if times.count == 1 else f"{times.count:,} faults"
         lines.append(f"{_percentiles(times)} until all peers agreed after {faults}")
     if ongoing := max(report.recovery.ongoing, int(report.healing.unhealed)):
         lines.append(f"not measured for {many(ongoing, 'fault')} that never ended")
     return lines
+
+
+def _is_longer(one: Duration, other: Duration) -> bool:
+    return one.seconds > other.seconds and duration(one.seconds) != duration(other.seconds)
 
 
 # The fast model computes only some of the changes and crashes of a scenario.

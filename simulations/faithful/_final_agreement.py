@@ -29,11 +29,12 @@ class FinalAgreement:
 
     def has_converged(self, last_event_at: float, late_after: float) -> bool:
         """Whether the digests are equal, or differ only by late probes or the last writes."""
-        if self._measures.heals.equal() or self._measures.differs_only_by_probes(late_after):
+        measures = self._measures
+        if measures.agreement.on_everything() or measures.differs_only_by_probes(late_after):
             return True
-        return self._agreed_at > last_event_at and self._measures.has_correct_member_lists()
+        return self._agreed_at > last_event_at and measures.has_correct_member_lists()
 
     def _check(self, _: None) -> None:
         # Before the first change, peers agree even if no packet arrives.
-        if self._measures.changes_made and self._measures.heals.equal():
+        if self._measures.changes_made and self._measures.agreement.on_everything():
             self._agreed_at = self._clock.now

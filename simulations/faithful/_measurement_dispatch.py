@@ -21,15 +21,13 @@ from gossamer.simulations import Address, Mesh, SimulatedPeer
 from gossamer.simulations.mesh import input_source
 from gossamer.simulations.report import Convergence, Detection
 
+from ._agreement import Agreement
 from ._arrivals import Arrivals, ArrivalTimes, ChangeListener, Ending, Source
 from ._detection import AccusationCounter, CrashTracker, Incarnation
 from ._lookup_accuracy import AnswerChecks
 from ._propagation import Propagation
-from ._recovery import HealingTimer, RecoveryTimer
+from ._recovery import HealingTimer, RecoveryTimer, StartTimer
 from ._truth import ALIVE, DEAD, SUSPECT, UNKNOWN, GroundTruth, MemberViews, Reachability
-
-# The bytes of a digest that cover the living members.
-_MEMBERS = slice(8)
 
 
 class Measures:
@@ -47,6 +45,7 @@ class Measures:
         reach: Reachability,
         truth: GroundTruth,
         callers: Mapping[str, Collection[int]],
+        agreement: Agreement,
     ) -> None:
         self._peers = peers
         self._number = number
@@ -59,15 +58,14 @@ class Measures:
         self.joins = Propagation(reach, present)
         self.crashes = CrashTracker(reach, present)
         self.accusations = AccusationCounter(reach, present, touched)
-        self.heals = HealingTimer(mesh, peers, present, reach.meshes)
-        self.returns = HealingTimer(mesh, peers, present, reach.meshes)
-        """As `heals`, from the latest start of a peer."""
-        self.recovery = RecoveryTimer(self._clock, self._is_recovered)
+        self.agreement = agreement
+        self.heals = HealingTimer(self._clock, agreement)
+        self.starts = StartTimer(self._clock, agreement)
+        self.recovery = RecoveryTimer(self._clock, agreement, self.has_correct_member_lists)
         self._changes = Arrivals(ArrivalTimes(), reach.path, present, reach.meshes)
         # If all peers start together, their joins count as changes.
         self._first_joins = Arrivals(self._changes.times, reach.path, present, reach.meshes)
         self._crashes = Arrivals(ArrivalTimes(), reach.linked, present, reach.meshes)
-        self.starts = 0
         self.answers = AnswerChecks(truth, reach, registries, active, number, self._clock, callers)
 
     def add_events(self, observer: int, events: Sequence[Event]) -> None:
@@ -115,10 +113,10 @@ class Measures:
 
     def started(self, peer: int) -> None:
         """Add a process that has just started."""
-        self.starts += 1
         self._by_address[self._peers[peer].address] = peer
-        if self._reach.whole:
-            self.returns.healed()
+        self.starts.started()
+        if not self._reach.whole:
+            self.starts.cancel()
         self.crashes.returned(peer)
         self._crashes.abandon(peer, self._clock.now)
         self.views.started(peer)
@@ -150,7 +148,7 @@ class Measures:
     def reach_changed(self) -> None:
         """Update all measurements after reachability, or the set of paused peers, has changed."""
         if not self._reach.whole:
-            self.returns.parted()
+            self.starts.cancel()
         self.changes.reach_changed()
         self.joins.reach_changed()
         self.answers.reach_changed()
@@ -191,9 +189,7 @@ class Measures:
         """Whether peers lack probes that were made after a time, and agree on all else."""
         if not 0 < self.pending == self._changes.pending_probes(made_after):
             return False
-        running = compress(zip(self._reach.meshes, self._peers, strict=False), self._present)
-        digests = {(mesh, peer.gossip.root[_MEMBERS]) for mesh, peer in running}
-        return len(digests) == len({mesh for mesh, _ in digests}) and self.heals.bridges_agree()
+        return self.agreement.on_members() and self.agreement.between_regions()
 
     def find_silent_arrivals(self) -> None:
         """Look for changes that caused no event, since a later one had undone them."""
@@ -228,10 +224,6 @@ class Measures:
         is_listed = self.views.status(observer, subject) in (ALIVE, SUSPECT)
         if not is_listed and self._reach.linked(observer, subject):
             self._crashes.seen(observer, subject, self._clock.now)
-
-    # Equal digests are not enough: peers also agree while none of them has noticed a crash.
-    def _is_recovered(self) -> bool:
-        return self.has_correct_member_lists() and self.heals.equal()
 
     def _update_view(self, observer: int, event: Event) -> int:
         member = event.member  # type: ignore[union-attr]

@@ -1,120 +1,171 @@
-"""Measures how long the peers need to agree again, after partitions and after any fault."""
+"""Measures how long the peers need to agree again, after partitions, starts and any fault.
 
-from collections.abc import Callable, Sequence
+A wait has two rounds, and each ends when the peers agree on the members and have all changes from
+before that round. The first covers what they missed. The second covers the changes that were made
+meanwhile: wrong member lists may have delayed them, and the recovery itself causes some.
+Later changes do not count, so a mesh that never rests recovers too.
+Equal digests end both rounds at once.
+"""
 
-from gossamer.simulations import FabricClock, Mesh, SimulatedPeer
-from gossamer.simulations.report import Durations, HealingTimes, Spread
+from collections.abc import Callable
+from typing import Final
 
-# The interval at which digests are compared after a partition, and so the precision of the result.
-_CHECK_INTERVAL = 0.01
+from gossamer.simulations import FabricClock
+from gossamer.simulations.report import Durations, HealingTimes, Span, Spread
+
+from ._agreement import Agreement, Head
+
+# The interval at which peers are compared, and so the precision of the results.
+_CHECK_INTERVAL: Final = 0.01
+_ROUNDS: Final = 2
 
 
-class HealingTimer:
-    """Measures the time from the end of the last partition until all digests are equal.
-
-    With regions, only the digests of one mesh are compared, and `bridges_agree` must be true.
-    """
+class _Wait:
+    """Calls `on_end` when the peers have agreed; a round ends only while `is_ready`."""
 
     def __init__(
         self,
-        mesh: Mesh,
-        peers: Sequence[SimulatedPeer],
-        present: Sequence[bool],
-        meshes: Sequence[int] = (),
+        clock: FabricClock,
+        agreement: Agreement,
+        on_end: Callable[[], None],
+        is_ready: Callable[[], bool] = lambda: True,
     ) -> None:
-        self.bridges_agree: Callable[[], bool] = lambda: True
-        self._meshes = meshes or [0] * len(present)
-        self._mesh = mesh
-        self._peers = peers
-        self._present = present
+        self._clock = clock
+        self._agreement = agreement
+        self._on_end = on_end
+        self._is_ready = is_ready
+        # Scheduled steps of an earlier generation do nothing.
+        self._generation = 0
+        self._rounds_left = 0
+        self._awaited: list[dict[str, Head]] = []
+
+    def restart(self) -> None:
+        """Begin the first round, after the other events of this instant."""
+        self.cancel()
+        self._clock.call_at(self._clock.now, self._begin, self._generation)
+
+    def cancel(self) -> None:
+        """Stop waiting."""
+        self._generation += 1
+
+    def _begin(self, generation: int) -> None:
+        if generation == self._generation:
+            self._rounds_left, self._awaited = _ROUNDS, self._agreement.heads()
+            self._check(generation)
+
+    def _check(self, generation: int) -> None:
+        if generation != self._generation:
+            return
+        agreement = self._agreement
+        while self._is_ready() and agreement.on_members() and agreement.have_spread(self._awaited):
+            self._rounds_left -= 1
+            if not self._rounds_left:
+                self._on_end()
+                return
+            self._awaited = agreement.heads()
+        self._clock.call_at(self._clock.now + _CHECK_INTERVAL, self._check, generation)
+
+
+class HealingTimer:
+    """Measures the time from the end of the last partition until the peers agree.
+
+    It includes any fault that delays this, even the next partition.
+    """
+
+    def __init__(self, clock: FabricClock, agreement: Agreement) -> None:
+        self._clock = clock
+        self._wait = _Wait(clock, agreement, self._agreed)
         self._heals = 0
-        self._under_way: int | None = None
+        self._waiting_since: list[float] = []
         self._took: list[float] = []
-        self._interrupted: list[float] = []
-        self._healed_at = 0.0
         self._is_partitioned = False
-        # Two peers that differed at the last check; checked first, since mostly they still do.
-        self._last_different = (0, 0)
 
     def healed(self) -> None:
         """Start a measurement, because the last partition has ended."""
         self._heals += 1
-        self._healed_at = self._mesh.now
         self._is_partitioned = False
-        self._under_way = self._heals
-        self._mesh.clock.call_at(self._mesh.now, self._check, (self._heals, self._mesh.now))
+        self._waiting_since.append(self._clock.now)
+        self._wait.restart()
 
     def parted(self) -> None:
-        """Abandon the current measurement, because there is a new partition."""
-        self._interrupted += self._unfinished()
+        """Note that a partition has begun."""
         self._is_partitioned = True
-        self._under_way = None
+        # Back-to-back partitions are one.
+        if self._waiting_since[-1:] == [self._clock.now]:
+            self._waiting_since.pop()
 
     def result(self) -> HealingTimes:
         """Return the healing times."""
         return HealingTimes(
             heals=self._heals,
             equal_roots=Spread.of(self._took),
-            times=Durations.of(self._took, self._interrupted + self._unfinished()),
+            times=Durations.of(self._took, [waited for waited in self._waited() if waited]),
             unhealed=self._is_partitioned,
         )
 
-    def _unfinished(self) -> list[float]:
-        # Back-to-back partitions are one.
-        waited = self._mesh.now - self._healed_at
-        return [waited] if self._under_way and waited else []
+    def _waited(self) -> list[float]:
+        return [self._clock.now - since for since in self._waiting_since]
 
-    def equal(self) -> bool:
-        """Return whether all running peers have equal digests."""
-        one, other = self._last_different
-        if one != other and self._differ(one, other):
-            return False
-        firsts: dict[int, int] = {}
-        for peer, present in enumerate(self._present):
-            if present:
-                first = firsts.setdefault(self._meshes[peer], peer)
-                if self._differ(first, peer):
-                    self._last_different = first, peer
-                    return False
-        return self.bridges_agree()
+    def _agreed(self) -> None:
+        self._took += self._waited()
+        self._waiting_since.clear()
 
-    def _differ(self, one: int, other: int) -> bool:
-        if not (self._present[one] and self._present[other]):
-            return False
-        return self._peers[one].gossip.root != self._peers[other].gossip.root
 
-    def _check(self, heal: tuple[int, float]) -> None:
-        number, since = heal
-        if number != self._under_way:
-            return
-        if self.equal():
-            self._under_way = None
-            self._took.append(self._mesh.now - since)
-        else:
-            self._mesh.clock.call_at(self._mesh.now + _CHECK_INTERVAL, self._check, heal)
+class StartTimer:
+    """Measures the time from the latest start of a peer until the peers agree."""
+
+    def __init__(self, clock: FabricClock, agreement: Agreement) -> None:
+        self._clock = clock
+        self._wait = _Wait(clock, agreement, self._agreed)
+        self.count = 0
+        """The number of starts."""
+        self._since = 0.0
+        self._took: list[float] = []
+
+    def started(self) -> None:
+        """Start a measurement, in place of one that is not over."""
+        self.count += 1
+        self._since = self._clock.now
+        self._wait.restart()
+
+    def cancel(self) -> None:
+        """Abandon the current measurement."""
+        self._wait.cancel()
+
+    def result(self) -> Spread:
+        """Return the times of the finished measurements."""
+        return Spread.of(self._took)
+
+    def _agreed(self) -> None:
+        self._took.append(self._clock.now - self._since)
 
 
 class RecoveryTimer:
-    """Measures the time from the end of a fault until `is_recovered`.
+    """Measures the time from the end of a fault until the peers agree on the right members.
 
-    If another fault comes and goes first, both are one sample, without that fault's duration.
+    If other faults end first, all are one sample, without the time in which one of them was active.
     """
 
-    def __init__(self, clock: FabricClock, is_recovered: Callable[[], bool]) -> None:
+    def __init__(
+        self, clock: FabricClock, agreement: Agreement, has_correct_member_lists: Callable[[], bool]
+    ) -> None:
         self._clock = clock
-        self._is_recovered = is_recovered
+        # Agreement is not enough: peers also agree while none of them has noticed a crash.
+        self._wait = _Wait(clock, agreement, self._recovered, has_correct_member_lists)
         self._took: list[float] = []
         self._since: float | None = None
-        self._waited = 0.0
+        # The periods of the current sample before `_since`, in which no fault was active.
+        self._earlier: list[Span] = []
 
     def fault_ended(self, began: float) -> None:
         """Start or continue a measurement; the fault had been active since `began`."""
-        if self._since is None:
-            self._waited = 0.0
-            self._clock.call_at(self._clock.now, self._check, None)
-        else:
-            self._waited += max(0.0, began - self._since)
+        if self._since is not None:
+            self._earlier.append(Span(self._since, self._clock.now))
+        while self._earlier and self._earlier[-1].until > began:
+            if (at := self._earlier.pop().at) < began:
+                self._earlier.append(Span(at, began))
         self._since = self._clock.now
+        self._wait.restart()
 
     def result(self) -> Durations:
         """Return the recovery times."""
@@ -122,11 +173,8 @@ class RecoveryTimer:
 
     def _elapsed(self) -> float:
         assert self._since is not None
-        return self._waited + (self._clock.now - self._since)
+        return sum(span.seconds for span in self._earlier) + (self._clock.now - self._since)
 
-    def _check(self, _: None) -> None:
-        if self._is_recovered():
-            self._took.append(self._elapsed())
-            self._since = None
-        else:
-            self._clock.call_at(self._clock.now + _CHECK_INTERVAL, self._check, None)
+    def _recovered(self) -> None:
+        self._took.append(self._elapsed())
+        self._since, self._earlier = None, []

@@ -12,6 +12,7 @@ from itertools import permutations
 from math import inf
 from typing import Final
 
+from gossamer.gossip import Gossip
 from gossamer.peers.balancing.policies import by_region
 from gossamer.peers.model import ALL_REGIONS, FAILOVER_KEYS, Lookup, Traffic
 from gossamer.peers.state.regions.bridge import Bridge, BridgeSettings, bridge_config
@@ -27,6 +28,7 @@ from gossamer.simulations.network import PacketLoss
 from gossamer.simulations.report import RegionTotals
 from gossamer.simulations.scenario import BRIDGES, Scenario
 
+from ._agreement import Agreement
 from ._measurement_dispatch import Measures
 from ._network_model import latency_rule
 from ._region_measures import Crossings, RegionPair, ServiceInRegion, Waits
@@ -167,8 +169,7 @@ class RegionWorld(World):
     # Agreement
 
     def _is_settled(self) -> bool:
-        roots = {(self._region_of[n], peer.gossip.root) for n, peer in enumerate(self.peers)}
-        if len(roots) > len(self._names) or not self._bridges_agree():
+        if not Agreement(self).on_everything():
             self._agreed_since = inf
             return False
         self._agreed_since = min(self._agreed_since, self.now)
@@ -178,11 +179,11 @@ class RegionWorld(World):
             each.rtt is not None for found in directories for each in found.regions(self.now)
         )
 
-    def _bridges_agree(self) -> bool:
-        bridges = [peer for peer in self._outer if self.present[peer]]
-        if len({self._outer[peer].gossip.root for peer in bridges}) > 1:
-            return False
-        bridged = {self._region_of[peer] for peer in bridges}
+    def bridge_cores(self) -> list[Gossip]:
+        return [outer.gossip for peer, outer in self._outer.items() if self.present[peer]]
+
+    def are_regions_in_contact(self) -> bool:
+        bridged = {self._region_of[peer] for peer in self._outer if self.present[peer]}
         return all(
             bridged - {name}
             <= {other for other, is_up in (self._view(name) or {}).items() if is_up}
@@ -226,7 +227,6 @@ class RegionWorld(World):
 
     def measure(self, callers: Callers = NO_CALLERS) -> Measures:
         measures = super().measure(callers)
-        measures.heals.bridges_agree = measures.returns.bridges_agree = self._bridges_agree
         self._zero = self.now
         self.links.traffic = ZoneTraffic(self.links.region_of)
         for service in self._rules:

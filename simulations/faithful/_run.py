@@ -293,9 +293,9 @@ def _report(
             ),
             version=__version__,
             starts=Starts(
-                count=measures.starts,
-                listed=joins.everybody if measures.starts else Spread(),
-                agreed=measures.returns.result().equal_roots,
+                count=measures.starts.count,
+                listed=joins.everybody if measures.starts.count else Spread(),
+                agreed=measures.starts.result(),
             ),
             left_out=scenario.left_out,
             regions=world.region_totals(),

@@ -84,6 +84,10 @@ class _TimelineEntry:
     groups: Sequence[Sequence[int]] = ()
     """The places of each of its groups; empty if it draws again in each repetition."""
 
+    @property
+    def hinders_gossip(self) -> bool:
+        return not isinstance(self.action, SkewAction | _Operation)
+
     def error(self, cause: object) -> ScenarioError:
         name = event_name(self.action)
         return ScenarioError(f"the event {name!r} at {self.at:g} s cannot happen: {cause}")
@@ -158,8 +162,7 @@ class Timeline:
 
     def active_faults(self) -> list[_TimelineEntry]:
         """Return the events that have not ended, except those that cannot hinder gossip."""
-        entries = (event.entry for event in self._open.values())
-        return [entry for entry in entries if not isinstance(entry.action, SkewAction | _Operation)]
+        return [event.entry for event in self._open.values() if event.entry.hinders_gossip]
 
     @property
     def last_event_at(self) -> float:
@@ -213,7 +216,9 @@ class Timeline:
             each.entry.until = self._seconds
             self._chapters.deactivate(key)
             each.undo()
-            self._fault_ended(self._zero + each.entry.at)
+            # Only an event that hinders gossip excuses the wait for an earlier fault's recovery.
+            began = self._zero + each.entry.at if each.entry.hinders_gossip else self._world.now
+            self._fault_ended(began)
 
     def _fault_ended(self, began: float) -> None:
         assert self._world.measures is not None

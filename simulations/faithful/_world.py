@@ -2,10 +2,11 @@
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
+from itertools import compress
 from random import Random
 from typing import Any, TypeVar
 
-from gossamer.gossip import Event, GossipConfig, LeaveCompleted, Observer, SettingError
+from gossamer.gossip import Event, Gossip, GossipConfig, LeaveCompleted, Observer, SettingError
 from gossamer.peers.model import Lookup, RegistryConfig, is_starting
 from gossamer.peers.state.assembly import SILENT, PeerState, StateSettings
 from gossamer.peers.state.registry import Registry
@@ -20,6 +21,7 @@ from gossamer.simulations.scenario import (
     resolve,
 )
 
+from ._agreement import Agreement
 from ._downtime import Downtime, HostPower
 from ._measurement_dispatch import Measures
 from ._network_model import worst_latency
@@ -190,6 +192,21 @@ class World:
         """Return the cores that run in the processes of these peers."""
         return [self.peers[peer] for peer in peers]
 
+    def cores_by_region(self) -> list[list[Gossip]]:
+        """Return the cores of the present peers of each region, or of the only mesh."""
+        regions: list[list[Gossip]] = [[] for _ in range(len(self._regions) or 1)]
+        for mesh, peer in compress(zip(self.reach.meshes, self.peers, strict=False), self.present):
+            regions[mesh].append(peer.gossip)
+        return regions
+
+    def bridge_cores(self) -> list[Gossip]:
+        """Return the cores with which the present bridges connect the regions."""
+        return []
+
+    def are_regions_in_contact(self) -> bool:
+        """Return whether the regions that have a bridge show each other as up."""
+        return True
+
     def to_call(self, peer: int, own: Lookup) -> Lookup:
         """Return the instances from which a caller chooses, given those of its own mesh."""
         return own
@@ -275,6 +292,7 @@ class World:
             self.reach,
             self.truth,
             callers,
+            Agreement(self),
         )
         for peer, present in enumerate(self.present):
             if present:

@@ -202,12 +202,15 @@ class FalseAccusations:
 @has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HealingTimes:
-    """The time from the end of a partition until all running peers had equal digests again."""
+    """The time from the end of a partition until all running peers agreed, as in `Recovery`.
+
+    It includes the time of other faults that delayed this, and not the detection of crashes.
+    """
 
     heals: int
     equal_roots: Spread
     times: Durations | None = None
-    """Like `equal_roots`, but including waits that the next partition or the end cut short."""
+    """Like `equal_roots`, but including waits that the end of the run cut short."""
     unhealed: bool = False
     """Whether a partition lasted until the end."""
     first_death: Duration | None = None
@@ -225,9 +228,14 @@ class HealingTimes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Recovery:
-    """The time from the end of any fault until all peers agreed, and knew which of them run."""
+    """The time from the end of any fault until all peers agreed, and knew which of them run.
+
+    Under steady changes, peers agree when they have all changes from before the end of the fault,
+    and then those that were made until they had them. Later changes may still be in flight.
+    """
 
     times: Durations = field(default_factory=Durations)
+    """Faults with one recovery are one sample, without the time in which one was active."""
     ongoing: int = 0
     """Faults that lasted until the end, so that there was no recovery to time."""
 
@@ -240,7 +248,7 @@ class Starts:
     listed: Spread = Spread()
     """Time until all reachable peers listed such a peer as alive."""
     agreed: Spread = Spread()
-    """Time until all running peers had equal digests, unless a start or partition came first."""
+    """Time until all running peers agreed, unless a start or partition came first."""
 
 
 @has_grown

@@ -27,6 +27,7 @@ from gossamer.simulations.scenario import Layout, Scenario
 
 from ._blind_spots import assumptions, theory_warning
 from ._final_agreement import FinalAgreement
+from ._lag import LagSampler
 from ._measurement_dispatch import Measures
 from ._network_model import network_rules
 from ._probes import Probes
@@ -132,6 +133,7 @@ def run_faithful(
     agreement = FinalAgreement(world.mesh.clock, measures, workload.quiet_from, ends_at)
     probes = Probes(world, scenario, measures)
     timeline.on_event = probes.cover
+    lags = LagSampler(world, timeline)
     if progress is not None:
         progress(Progress(0.0, f"mesh of {scenario.peers} peers is ready"))
         _ProgressReporter(world.mesh, zero, scenario.duration, progress)
@@ -149,6 +151,7 @@ def run_faithful(
             timeline,
             chapters,
             agreement,
+            lags,
         )
         if recorder is not None:
             recorder.finish(timeline, workload.calls)
@@ -229,6 +232,7 @@ def _report(
     timeline: Timeline,
     chapters: EventPeriods,
     agreement: FinalAgreement,
+    lags: LagSampler,
 ) -> Callable[[float, float], SimulationReport]:
     # First, since it needs the changes that are still pending.
     converged = agreement.has_converged(timeline.last_event_at, probes.late_after)
@@ -306,6 +310,7 @@ def _report(
             cost_table=scenario.costs.name if scenario.costs else "none",
             theory_warning=theory_warning(scenario, config),
             assumptions=assumptions(scenario, world.layout),
+            lagging=lags.result(),
         )
         return replace(report, expectations=check_expectations(scenario.expectations, report))
 

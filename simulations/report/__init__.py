@@ -53,6 +53,7 @@ from ._results import (
     HealingTimes as HealingTimes,
     Impact as Impact,
     KeyWrites as KeyWrites,
+    LaggingPeer as LaggingPeer,
     LookupTotals as LookupTotals,
     Model as Model,
     Outage as Outage,

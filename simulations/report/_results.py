@@ -241,6 +241,20 @@ class Recovery:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class LaggingPeer:
+    """The longest time in which a peer lacked a change that others had, outside any fault."""
+
+    peer: str
+    """The peer that was behind."""
+    owner: str
+    """The peer that had made the change."""
+    at: float
+    """When that time began."""
+    seconds: float
+    """Its length; it is sampled, and so up to 0.5 s too short."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Starts:
     """Peers that joined, or started again, while the scenario ran."""
 
@@ -732,6 +746,8 @@ class SimulationReport:
     """How far the run had come when Ctrl-C ended it."""
     ignored: list[str] = field(default_factory=list)
     """The values that the scenario sets and the fast model does not read."""
+    lagging: list[LaggingPeer] | None = None
+    """The peers that stayed behind for over 10 s, the worst first; None in the fast model."""
 
     def __repr__(self) -> str:
         from ._verdict import verdict  # it imports this module

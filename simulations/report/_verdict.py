@@ -14,7 +14,7 @@ from typing import Final
 from ._coverage import callers_gap, has_mostly_unchecked_fault, window_gaps, writes_gap
 from ._durations import Span
 from ._expectations import covers, limit_warnings, miss_verb
-from ._results import SHORTEST_OUTAGE, Impact, Outage, Reach, SimulationReport
+from ._results import SHORTEST_OUTAGE, Impact, LaggingPeer, Outage, Reach, SimulationReport
 from ._wording import listed, many, percent
 
 # Two outages are one if they share this much of the longer one, or all but these seconds.
@@ -24,6 +24,8 @@ _JITTER: Final = 3.0
 _BRIEF: Final = 6.0
 # A short sentence has the times of this many outages.
 _TIMES: Final = 3
+# The verdict names the peers that stayed behind this many owners.
+_LAGS: Final = 2
 
 
 def verdict(report: SimulationReport) -> tuple[str, str]:
@@ -32,13 +34,33 @@ def verdict(report: SimulationReport) -> tuple[str, str]:
     untested = limit_warnings(report.expectations, report.duration)
     if gap := writes_gap(report.ignored):
         untested.append(gap)
-    if word == "OK" and (untested or has_mostly_unchecked_fault(report)):
+    if word == "OK" and (untested or report.lagging or has_mostly_unchecked_fault(report)):
         word = "WARNING"
     rows = _offending_rows(report)
     if not rows and word != "OK" and not unmet_finding(report):
         rows = report.judged_reach()
     scope = window_gaps(report) + _unlimited_failures(report)
-    return word, "; ".join([why, *untested, *scope, *cause_findings(report, rows)[:1]])
+    causes = cause_findings(report, rows)[:1]
+    return word, "; ".join([why, *_lag_findings(report), *untested, *scope, *causes])
+
+
+def _lag_findings(report: SimulationReport) -> list[str]:
+    """Return one sentence on the peers that stayed behind; empty if none did."""
+    by_owner: dict[str, list[LaggingPeer]] = {}
+    for lag in report.lagging or ():
+        by_owner.setdefault(lag.owner, []).append(lag)
+    # A peer that was cut off also keeps its own changes from all others; it should come first.
+    groups = sorted(by_owner.values(), key=lambda lags: (-round(lags[0].seconds), len(lags)))
+    said = [
+        f"{listed([lag.peer for lag in lags])} stayed behind {lags[0].owner}"
+        f" for {_seconds([lag.seconds for lag in lags])}"
+        f" (from second {min(lag.at for lag in lags):,.0f})"
+        for lags in groups[:_LAGS]
+    ]
+    if others := sum(map(len, groups[_LAGS:])):
+        said.append(f"{others:,} more stayed behind")
+    them = "it" if sum(map(len, groups)) == 1 else "them"
+    return [f"{', and '.join(said)}, while no fault affected {them}"] if said else []
 
 
 def _unlimited_failures(report: SimulationReport) -> list[str]:

@@ -204,7 +204,8 @@ class FalseAccusations:
 class HealingTimes:
     """The time from the end of a partition until all running peers agreed, as in `Recovery`.
 
-    It includes the time of other faults that delayed this, and not the detection of crashes.
+    It includes the time of other faults that delayed this, but does not wait for a crash to be
+    detected.
     """
 
     heals: int

@@ -244,6 +244,9 @@ def run(
     SCENARIO is a name from 'gossamer simulate list', or the path of a TOML file. The same seed
     gives the same report; --verbose shows its digest.
 
+    In --json, convergence.to_all is the time until all peers had a change, even behind a partition,
+    and convergence.to_reachable until the reachable ones did.
+
     Exits with 1 if the mesh did not converge, or an expectation was missed or not measured.
     """
     from gossamer.simulations.report import document_text, unmet_finding
@@ -421,6 +424,9 @@ def simulate() -> None:
     gossamer simulate crash --peers 200 --loss 0.05
 
     Runs the real protocol code on a virtual clock. The same seed repeats a run exactly.
+
+    Convergence has two figures: the time until all peers had a change, even behind a partition
+    (convergence.to_all in --json), and until the reachable ones did (convergence.to_reachable).
 
     SCENARIO is a name below or a TOML file (docs/reference/scenarios.md). Exits with 1 if the mesh
     did not converge, or an expectation was missed or not measured. A complete file:

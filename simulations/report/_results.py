@@ -102,7 +102,7 @@ class Convergence:
     """Changes of the registry, from the owner's action until other peers have them.
 
     A peer counts as reachable if it runs from the change until it has it (or until the end), and
-    if no partition separates it from the owner in that time.
+    if no partition separates it from the owner in that time. Only `to_all` includes the others.
     """
 
     changes: int

@@ -72,7 +72,7 @@ class Agreement:
 
     def have_spread(self, heads: Sequence[dict[str, Head]]) -> bool:
         """Return whether all cores have reached earlier `heads`; removes those that they have."""
-        for cores, awaited in zip(map(_distinct, self._meshes()), heads, strict=True):
+        for cores, awaited in zip(self._meshes(), heads, strict=True):
             for owner in list(awaited):
                 held = [head_of(core, owner) for core in cores]
                 # A version that only stopped peers had can never arrive.
@@ -83,8 +83,7 @@ class Agreement:
 
     def _has_equal(self, section: slice) -> bool:
         for cores in self._meshes():
-            first = cores[0].root[section] if cores else b""
-            if any(core.root[section] != first for core in cores):
+            if len({core.root[section] for core in cores}) > 1:
                 return False
         return self._cores.are_regions_in_contact()
 

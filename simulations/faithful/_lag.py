@@ -6,7 +6,8 @@ affect the side that has most peers of a region, since these still reach each ot
 """
 
 from collections import Counter, deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import compress
 from typing import Final, NamedTuple
 
 from gossamer.gossip import Gossip
@@ -47,22 +48,28 @@ class LagSampler:
     def _sample(self, number: int) -> None:
         world, seconds = self._world, number * _SAMPLE_INTERVAL
         earlier, self._gaps = self._gaps, {}
+        # Mostly all agree, and then a sample must be cheap.
+        if len({peer.gossip.root for peer in compress(world.peers, world.active)}) > 1:
+            for peer, lacking in self._behind():
+                process = peer, world.starts[peer]
+                gaps = self._gaps[process] = earlier.get(process, deque())
+                self._extend(peer, gaps, _Gap(seconds, lacking))
+        following = self._zero + seconds + _SAMPLE_INTERVAL
+        world.mesh.clock.call_at(following, self._sample, number + 1)
+
+    def _behind(self) -> Iterator[tuple[int, dict[str, Head]]]:
+        """Yield each peer that is behind, with the heads that it lacks."""
         for peers in self._unaffected():
             by_digest: dict[bytes, list[int]] = {}
             for peer in peers:
-                by_digest.setdefault(world.peers[peer].gossip.root, []).append(peer)
+                by_digest.setdefault(self._world.peers[peer].gossip.root, []).append(peer)
             if len(by_digest) < 2:
                 continue
-            cores = [world.peers[alike[0]].gossip for alike in by_digest.values()]
+            cores = [self._world.peers[alike[0]].gossip for alike in by_digest.values()]
             newest = newest_heads(cores)
             for core, alike in zip(cores, by_digest.values(), strict=True):
                 if lacking := _lacking(core, newest, newest):
-                    for peer in alike:
-                        process = peer, world.starts[peer]
-                        gaps = self._gaps[process] = earlier.get(process, deque())
-                        self._extend(peer, gaps, _Gap(seconds, lacking))
-        following = self._zero + seconds + _SAMPLE_INTERVAL
-        world.mesh.clock.call_at(following, self._sample, number + 1)
+                    yield from ((peer, lacking) for peer in alike)
 
     def _extend(self, peer: int, gaps: deque[_Gap], current: _Gap) -> None:
         core = self._world.peers[peer].gossip

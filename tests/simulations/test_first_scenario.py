@@ -1,5 +1,6 @@
 """A first scenario: from `--help`, and as a mapping in Python."""
 
+import json
 import re
 import tomllib
 from types import MappingProxyType
@@ -30,6 +31,32 @@ def test_the_program_of_the_guide_runs():
     [program], names = code_blocks(manual_page("simulate.md"), "python"), {}
     exec(program, names)
     assert names["report"].healing.heals == 1
+
+
+@pytest.mark.long
+def test_the_first_example_of_the_reference_counts_the_partition(capsys):
+    exec(code_blocks(manual_page("python-simulation.md"), "py")[0], {})
+
+    converged, to_all, to_reachable = capsys.readouterr().out.split()
+    assert converged == "True"
+    assert float(to_all) > 10
+    assert float(to_reachable) < 1
+
+
+@pytest.mark.long
+def test_the_search_of_the_guide_keeps_a_failing_run_that_the_command_repeats(
+    tmp_path, monkeypatch
+):
+    [program], names = code_blocks(manual_page("simulate.md"), "py"), {}
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("sys.argv", ["search.py", "1"])
+
+    with pytest.raises(SystemExit, match="1"):
+        exec(re.sub(r'(?<="healing_max", at_most = )\d+', "0", program), names)
+    repeated = gossamer("simulate", "./seed-0.toml", "--json", "--no-advise")
+
+    assert repeated.code == 1
+    assert json.loads(repeated.out)["digest"] == names["report"].digest
 
 
 @pytest.mark.parametrize("text", ['zones = ["eu"]', "peers = 0", "event = [{ duration = 3 }]"])

@@ -142,7 +142,8 @@ def overlapping(rng):
 @pytest.mark.parametrize("seed", sampled(range(20), in_ci=[0, 1, 2]))
 def test_the_times_are_those_of_the_raw_events(seed, monkeypatch):
     rng = Random(seed)
-    load = {"latency_ms": rng.choice([40, 80]), "changes": rng.choice([20, 50])}
+    # No packet may arrive at the instant of a comparison, where events do not show what came first.
+    load = {"latency_ms": rng.choice([40.37, 80.37]), "changes": rng.choice([20, 50])}
     oracle = Oracle(busy(*overlapping(rng), **load, peers=5, duration=14, seed=seed), monkeypatch)
     report, [limit] = oracle.report, oracle.report.expectations
     recoveries, healings = list(oracle.recoveries()), list(oracle.healings())

@@ -23,6 +23,7 @@ from ._lost_services import LostServices as LostServices
 from ._mass_loss import (
     AcceptedLosses as AcceptedLosses,
     PreservedInstances as PreservedInstances,
+    SuspectedPartition as SuspectedPartition,
 )
 from ._partition_signs import PartitionSigns as PartitionSigns
 from ._self_preservation import SelfPreservation as SelfPreservation

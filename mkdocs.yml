@@ -101,6 +101,7 @@ nav:
           - Simulation: reference/python-simulation.md
       - Scenarios: reference/scenarios.md
       - Limits: reference/limits.md
+      - Edge cases: reference/edge-cases.md
       - Bounds of the failure model: reference/bounds.md
       - Older releases: reference/rollback.md
       - Tested clients: reference/compatibility.md

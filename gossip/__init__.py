@@ -122,6 +122,7 @@ from .util import (
     frozen as frozen,
     gauge as gauge,
     has_parts as has_parts,
+    is_generated_name as is_generated_name,
     join_clauses as join_clauses,
     join_tail as join_tail,
     late_dataclass as late_dataclass,

@@ -81,7 +81,7 @@ class MeshAdmission(Component):
         self.vacant_hosts: Collection[str] = ()
         """Where members of this side have ended since, so that a new peer there replaces none."""
         self.replaced_seeds = set[Address]()
-        """The seeds that were lost with the others, and at which a new peer has responded."""
+        """The lost seeds at which another peer has responded."""
         # The current exchanges, and some that have ended.
         self._meetings: list[Encounter] = []
         self._strangers = BoundedMap[Address, float](_STRANGERS_LIMIT)

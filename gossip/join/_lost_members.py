@@ -7,7 +7,7 @@
 Neither applies while the recent deaths are a mass loss by themselves: that may be a new partition.
 Giving up ends `loss` at all peers of the side. It changes no votes, and healing continues.
 
-A peer also ends its own `loss` when it meets a new peer at a seed that was lost with the others.
+A peer also ends its own `loss` when a peer with another given name has replaced a lost seed.
 
 Example: docs/explanation/rules-by-example.md#the-end-of-loss
 """
@@ -18,6 +18,7 @@ from gossamer.gossip.admission import MeshAdmission, Seeds
 from gossamer.gossip.context import Component, Context, is_mass_loss
 from gossamer.gossip.membership import Membership
 from gossamer.gossip.state import Address, LostMembersReplaced
+from gossamer.gossip.util import is_generated_name
 
 # In seconds.
 _REPLACED_AFTER = 900.0
@@ -57,22 +58,17 @@ class LostMembers(Component):
             self._events.append(LostMembersReplaced(None))
 
     def note_response(self, name: str, address: Address) -> None:
-        """Note whether the peer that responds at a seed shows that the lost members are gone."""
+        """Note whether the peer that responds at a seed has replaced a lost one."""
         self._admission.replaced_seeds.discard(address)
-        is_new_seed = name not in self._table.rows and self._seeds.is_configured(address)
-        if self._admission.lost and is_new_seed and self._was_behind_cut(address):
-            self._admission.replaced_seeds.add(address)
-
-    def _was_behind_cut(self, address: Address) -> bool:
-        """Whether the peers at an address were lost together with all others."""
-        names = self._admission.lost_names
+        if not (self._admission.lost and self._seeds.is_configured(address)):
+            return
+        # Generated names, and those of a web server, are new after each restart.
+        if name in self._table.rows or is_generated_name(name):
+            return
         former = [row for row in self._table if row.address == address]
-        # The peers of a web server have new names after each start.
-        if any(row.name not in names or row.about.server for row in former):
-            return False
-        lost = [*filter(None, map(self._table.get, names))]
-        first_death = min((row.since for row in lost), default=inf)
-        return all(row.heard < first_death for row in lost)
+        lost = self._admission.lost_names
+        if former and all(row.name in lost and not row.about.server for row in former):
+            self._admission.replaced_seeds.add(address)
 
     def _name_that_replaced(self, now: float) -> str | None:
         recent = self._lost_after(now - _REPLACED_AFTER)

@@ -85,13 +85,15 @@ class Quorum(Component):
         return Votes(live - suspects, live + len(self.dead_voters) + self._dropped_voters())
 
     def attendance(self, returning: str = "") -> Votes:
-        """Count as `votes`, with a member that is about to return, and with the older learners.
+        """Count as `votes`, with a member that is about to return, and with two kinds of learners.
 
-        Those ran well before the unconfirmed deaths, and are learners only because they were away.
+        Some succeed a dead voter after a restart. Others ran well before the unconfirmed deaths,
+        and are learners only because they were away.
         """
         heard, voters = self.votes()
         older = 0
         if self._learners and self.dead_voters:
+            heard += self._restarted_voters()
             rows = self._table.rows
             first_death = min(rows[name].since for name in self.dead_voters)
             before = self._clock.time(first_death - _SAME_PARTITION)

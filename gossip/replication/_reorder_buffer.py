@@ -91,17 +91,17 @@ class ReorderBuffer(Component):
         if self._waiting.get(owner) is queue:
             self._counters.add("gaps")
             self._timers.at(now + _FETCH_LASTS, partial(self._give_up, owner, queue))
-            self._request(queue[-1], now)
+            self._request(queue[-1].delta, queue[-1].source, now)
 
     def _give_up(self, owner: str, queue: list[PendingDelta], now: float) -> None:
         if self._waiting.get(owner) is queue:
             self._count -= len(self._waiting.pop(owner))
-            self._request(queue[-1], now)
+            # The peer that forwarded it may have the same gap.
+            self._request(queue[-1].delta, owner, now)
 
-    def _request(self, newest: PendingDelta, now: float) -> None:
-        owner = newest.delta.owner
-        self._signals.part_known(owner, newest.delta.head, newest.source, now)
-        self._signals.part_wanted(owner, newest.source, now)
+    def _request(self, newest: Delta, source: str, now: float) -> None:
+        self._signals.part_known(newest.owner, newest.head, source, now)
+        self._signals.part_wanted(newest.owner, source, now)
 
 
 # In seconds. If a change is dropped too early, a difference in the digests reveals it later.

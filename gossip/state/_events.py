@@ -430,7 +430,7 @@ class SeedReturned:
 
     address: Address
     is_replaced: bool = False
-    """Whether a new peer has taken the place of one that was lost together with many others."""
+    """Whether another peer has taken the place of a lost one there."""
 
 
 @slotted

@@ -26,6 +26,7 @@ from ._config import (
     Profile as Profile,
     SettingError as SettingError,
     check_name as check_name,
+    is_generated_name as is_generated_name,
 )
 from ._dataclasses import frozen as frozen, late_dataclass as late_dataclass, slotted as slotted
 from ._formatting import (

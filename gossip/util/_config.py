@@ -1,5 +1,6 @@
 """The settings of the protocol, the profiles of memberlist, and the checks of both."""
 
+import re
 from dataclasses import fields
 from typing import Any, Literal, Self
 
@@ -248,6 +249,11 @@ class GossipConfig:
             raise SettingError(
                 "packet_limit", f"packet_limit must be from {PACKET_LEAST} to 1400 bytes"
             )
+
+
+def is_generated_name(name: str) -> bool:
+    """Whether a peer's name has the form of one that changes at each start: HOST-8 hex digits."""
+    return re.fullmatch(r".+-[0-9a-f]{8}", name) is not None
 
 
 def check_name(label: str, value: object, limit: int, *, empty: bool = False) -> None:

@@ -4,6 +4,7 @@ from gossamer.gossip import (
     LATE_OWNERS as LATE_OWNERS,
     Reason as Reason,
     format_address as format_address,
+    is_generated_name as is_generated_name,
     is_loopback as is_loopback,
     set_module,
 )
@@ -332,7 +333,6 @@ from ._validation import (
     check_zone as check_zone,
     clean_address as clean_address,
     clean_output as clean_output,
-    is_generated_name as is_generated_name,
     one_name as one_name,
 )
 

@@ -86,11 +86,6 @@ def check_text(
     return value
 
 
-def is_generated_name(name: str) -> bool:
-    """Whether a peer's name has the form of one that changes at each start: HOST-8 hex digits."""
-    return re.fullmatch(r".+-[0-9a-f]{8}", name) is not None
-
-
 def one_name(name: Name) -> Name:
     """Return a name in Unicode's form NFC, so that names that look equal are equal.
 

@@ -49,14 +49,14 @@ def test_a_gap_that_nothing_fills_has_the_part_fetched(round_trip) -> None:
     assert (gaps.wanted, gaps.counters["gaps"]) == ([("o", "b")], 1)
 
 
-def test_deltas_wait_a_second_for_the_fetch_and_then_ask_once_more() -> None:
+def test_deltas_wait_a_second_for_the_fetch_and_then_ask_the_owner() -> None:
     gaps = Gaps()
     gaps.keep(1, "a")
     gaps.run(1.149)
     gaps.keep(2, "b", after=1.149)
     assert len(gaps.buffer) == 2
     gaps.run(0.002)
-    assert (gaps.wanted, len(gaps.buffer)) == ([("o", "a"), ("o", "b")], 0)
+    assert (gaps.wanted, len(gaps.buffer)) == ([("o", "a"), ("o", "o")], 0)
 
 
 def test_progress_restarts_the_wait() -> None:

@@ -46,7 +46,7 @@ from ._self_preservation import SelfPreservation, accepted_name
 #
 # - this side has a quorum after a return: that of a lost member, of a web server that was lost as a
 #   whole, or of a seed. Without a quorum, they may only have been away from this side;
-# - a new peer has taken the place of a seed that was lost together with the others,
+# - a peer with another given name has taken the place of a lost seed,
 # - as many new members have joined as were lost, as when hosts are replaced under new names.
 #   Without a quorum, the restarts and reloads of this side's own members do not count;
 # - after some time, the seeds show that they are gone (gossip/join/_lost_members.py),
@@ -98,8 +98,8 @@ class SuspectedPartition:
         self._newcomers: set[str] = set()
         # By host: the members of this side that have ended since the first loss, and may restart.
         self._vacancies = Counter[str]()
-        # Whether the suspicion ends as soon as this side has a quorum.
-        self._has_return = False
+        # Set by a return on a side that still lacks a quorum.
+        self._ends_with_quorum = False
         # The current period begins with the first death after a quiet time; `_most` is the highest
         # number of living members in it.
         self._began = -inf
@@ -146,24 +146,32 @@ class SuspectedPartition:
         self._living.add(name)
         if not self._lost:
             return
-        is_back = name in self._lost or (not living_siblings and self._lost.keys() & its_siblings)
-        if self._lost.pop(name, None) is None:
-            is_own = host in self._vacancies or bool(living_siblings - self._newcomers)
-            self._vacancies -= Counter([host])
-            if not self._is_sibling(name) and (not is_own or self._has_quorum()):
-                self._newcomers.add(name)
+        is_server_back = not living_siblings and not self._lost.keys().isdisjoint(its_siblings)
+        was_lost = name in self._lost
+        if was_lost:
+            del self._lost[name]
+        else:
+            self._count_newcomer(
+                name, host, joins_own_server=bool(living_siblings - self._newcomers)
+            )
         self._compare()
-        if is_back:
+        if was_lost or is_server_back:
             self.note_return()
+
+    def _count_newcomer(self, name: str, host: str, *, joins_own_server: bool) -> None:
+        is_of_this_side = joins_own_server or host in self._vacancies
+        self._vacancies -= Counter([host])
+        if not self._is_sibling(name) and (not is_of_this_side or self._has_quorum()):
+            self._newcomers.add(name)
 
     def note_return(self) -> None:
         """End the suspicion now, or as soon as this side has a quorum."""
-        self._has_return = bool(self._lost)
+        self._ends_with_quorum = bool(self._lost)
         self.review_quorum()
 
     def review_quorum(self) -> None:
         """Handle a possible change of the votes."""
-        if self._has_return and self._has_quorum():
+        if self._ends_with_quorum and self._has_quorum():
             self.end()
 
     def vacate(self, name: str, host: str) -> None:
@@ -203,7 +211,9 @@ class SuspectedPartition:
             self._lose(name, time_ms)
 
     def _lose(self, name: str, time_ms: int) -> None:
-        self._lost[name], self._has_return = time_ms, False
+        self._lost[name] = time_ms
+        if self._ends_with_quorum and self._has_quorum():
+            self._ends_with_quorum = False  # this loss is later than the return
         self._update_suspicion()
 
     def inherit(self, lost: int, dead: Sequence[str], time_ms: int) -> None:
@@ -218,6 +228,8 @@ class SuspectedPartition:
         self._living -= self._lost.keys()
         self._newcomers.clear()
         self._is_likely = True
+        # This peer may be one that has returned, and it cannot count those before it.
+        self._ends_with_quorum = not self._has_quorum()
 
     def ended(self, name: str) -> None:
         """Handle a member that is certainly gone: it left, was removed, or its loss is accepted."""
@@ -270,7 +282,7 @@ class SuspectedPartition:
         self._lost.clear()
         self._newcomers.clear()
         self._vacancies.clear()
-        self._has_return = False
+        self._ends_with_quorum = False
         if self._is_likely:
             # Later losses are compared with the present number of members.
             self._is_likely, self._began = False, -inf

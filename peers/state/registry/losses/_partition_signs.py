@@ -16,14 +16,18 @@ from gossamer.gossip import (
     MemberUpdated,
     SeedReturned,
     Status,
+    is_generated_name,
 )
-from gossamer.peers.model import is_generated_name
 from gossamer.peers.state.records import MemberFromDisk, Replication
 
 from ._mass_loss import SuspectedPartition
 
 # In milliseconds: members that started within this time may have joined together with this peer.
 _JUST_STARTED = 10_000
+
+
+def _is_silently_dead(member: Member) -> bool:
+    return member.status is Status.DEAD and not member.definite
 
 
 class PartitionSigns:
@@ -86,10 +90,18 @@ class PartitionSigns:
             return False
         if self._lists_lost_sibling():
             return True  # that side had lost this peer's own server, and has just found it again
-        since = self._mesh.clock.time(now) - _JUST_STARTED
-        started = sum(each.status.living and each.born > since for each in self._members())
-        had_quorum = votes._replace(heard=votes.heard - started).has_quorum
-        return not had_quorum and len(self._mesh.quorum.dead_voters) < lost
+        had_quorum = votes._replace(heard=votes.heard - self._count_arrivals(now)).has_quorum
+        # Newcomers to a side with a quorum add voters, and leave more missing than were reported.
+        return not had_quorum and votes.voters - votes.heard <= lost
+
+    def _count_arrivals(self, now: float) -> int:
+        """Count this peer, and those that may have returned together with it."""
+        members, since = self._members(), self._mesh.clock.time(now) - _JUST_STARTED
+        started = [each for each in members if each.status.living and each.born > since]
+        lost_hosts = {each.address[0] for each in members if _is_silently_dead(each)}
+        if self._mesh.address[0] not in lost_hosts:  # then its new siblings are only a reload
+            started = [each for each in started if not self._is_sibling(each.name)]
+        return 1 + len(started)
 
     def _members(self) -> list[Member]:
         return [x for x in self._mesh.members.values() if not isinstance(x, MemberFromDisk)]
@@ -102,8 +114,8 @@ class PartitionSigns:
         return member is not None and member.about.is_sibling_of(self._mesh)
 
     def _lists_lost_sibling(self) -> bool:
-        dead = (member for member in self._mesh.members.values() if member.status is Status.DEAD)
-        return any(not each.definite and each.about.is_sibling_of(self._mesh) for each in dead)
+        lost = filter(_is_silently_dead, self._mesh.members.values())
+        return any(each.about.is_sibling_of(self._mesh) for each in lost)
 
     def _siblings_of(self, member: Member) -> list[str]:
         """Return the peers of a member's web server, if they can matter for a loss."""

@@ -166,3 +166,30 @@ async def test_hosts_that_boot_together_all_judge_alike(
         await trio.sleep(2 * OUTAGE)
         peers = [survivor, *town.peers[-returning:]]
         assert [marks(peer) for peer in peers] == [{"loss"} if is_marked else set()] * len(peers)
+
+
+@pytest.mark.parametrize("seed", sampled(range(6), in_ci=[0]))
+@pytest.mark.parametrize(("servers", "is_together"), [(3, True), (2, False)])
+async def test_loss_ends_when_most_hosts_are_back_under_new_names(
+    servers, is_together, seed, monkeypatch, autojump_clock
+):
+    schedule_by_seed(monkeypatch, seed)
+    rng = random.Random(seed)
+    async with open_server_town(seed) as town:
+        seeds = [f"10.0.0.{number}:7941" for number in (1, 2, 3)]
+        hosts = [(Host if n <= 3 else ServerHost)(town, n, seeds, rng) for n in range(1, 7)]
+        for host in hosts:
+            await host.start()
+        await trio.sleep(15)
+        [survivor] = hosts[0].peers
+        for host in hosts[1:]:
+            host.power_off()
+        await until(lambda: alive(survivor) == 1, 600, interval=1)
+        await trio.sleep(3 * OUTAGE)
+        async with trio.open_nursery() as nursery:
+            for host in hosts[1 : 3 + servers]:
+                nursery.start_soon(host.reboot)
+                await trio.sleep(0 if is_together else 3)
+        await trio.sleep(3 * OUTAGE)
+        peers = [peer for host in hosts for peer in host.peers]
+        assert [peer.name for peer in peers if "loss" in marks(peer)] == []

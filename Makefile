@@ -53,6 +53,7 @@ More tests:
   mutants      change single lines, and see whether a test fails (AREAS=dns, COUNT=100, SEED=N)
 Measurements, on an idle machine:
   bench        compare this checkout with another (see benchmarks/README.md)
+  fleet        failed calls of real servers by name, by DNS and with a fixed list (as root)
   reality      compare 32 and 64 real peers with the simulator (as root)
 Other:
   dist         build and check the source archive and the wheel in dist/ (see RELEASING.md)
@@ -116,7 +117,7 @@ WAITING := -n 5 $(BY_FILE)
 # `make test DURATIONS=FOLDER` prints the slowest tests, and writes the time of each.
 TIMED = $(if $(DURATIONS),--durations-file=$(DURATIONS)/$@.csv)
 
-CHECKS := docs newest behavior outside-ci-files outside-ci-lab interop-all lowest macos windows
+CHECKS := docs newest behavior outside-ci-files outside-ci-lab interop-all lowest macos windows fleet
 
 # It continues after a failure, so that one run shows all of them, and adds a line for each part to
 # build/release-check.txt.
@@ -286,6 +287,11 @@ explore: $(VENV)/.installed-test
 bench: $(VENV)/.installed
 	@$(BIN)/python -m benchmarks budget $${AGAINST:+--against "$$AGAINST"} $${ONLY:+--only $$ONLY} \
 		$${TRIALS:+--trials "$$TRIALS"} $${ALL:+--all} $${SHORT:+--short}
+
+# Nothing else may run on the machine meanwhile.
+.PHONY: fleet
+fleet: $(VENV)/.installed-test-all
+	@$(BIN)/python -m benchmarks fleet
 
 # Nothing else may run on the machine meanwhile. It takes about twenty minutes.
 reality: $(VENV)/.installed-test

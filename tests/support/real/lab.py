@@ -188,6 +188,10 @@ class Host:
             finally:
                 process.kill()
 
+    def pids(self) -> list[int]:
+        """Return the processes that run on this host."""
+        return _pids_in(self.namespace)
+
     def call(self, call: Callable[[], T]) -> T:
         """Run `call` in the network of this host, and return its result."""
         return inside(self.namespace, call)
@@ -342,18 +346,22 @@ class NetworkLab:
         return public
 
 
+def _pids_in(name: str) -> list[int]:
+    found = subprocess.run(
+        ["ip", "netns", "pids", name], check=False, capture_output=True, text=True
+    )
+    return [int(number) for number in found.stdout.split()]
+
+
 def _remove_remains() -> None:
     """Remove the namespaces, files and processes of laboratories whose own process was killed."""
     for name in {path.name for folder in (_RUN, _ETC) for path in folder.glob("gossamer-[0-9]*")}:
         if (Path("/proc") / name.split("-")[1]).exists():
             continue
         # Another test may clean up at the same moment, so anything can already be missing.
-        found = subprocess.run(
-            ["ip", "netns", "pids", name], check=False, capture_output=True, text=True
-        )
-        for number in found.stdout.split():
+        for pid in _pids_in(name):
             with suppress(ProcessLookupError):
-                os.kill(int(number), signal.SIGKILL)
+                os.kill(pid, signal.SIGKILL)
         subprocess.run(["ip", "netns", "del", name], check=False, capture_output=True)
         shutil.rmtree(_ETC / name, ignore_errors=True)
 

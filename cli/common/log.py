@@ -87,7 +87,7 @@ def configure_logging(
 
 
 def _is_stderr_the_journal() -> bool:
-    """Children inherit systemd's variable, also if their output goes elsewhere."""
+    """Children inherit systemd's variable, even if their output goes elsewhere."""
     try:
         status = os.fstat(2)
     except OSError:

@@ -21,7 +21,7 @@ OUTPUT_MOST = 4096
 # every 10 s.
 _AT_ONCE = 256
 MAX_OVERDUE = 256
-# In seconds: if a time-out is noticed this late, this peer was slow, and not the service; the check
+# In seconds: if a timeout is noticed this late, this peer was slow, and not the service; the check
 # then runs again, at most `_TRIES` times.
 _LATE = 0.1
 _TRIES = 3

@@ -164,7 +164,7 @@ async def test_peers_name_different_instances_first(peer):
 @pytest.mark.parametrize("host", [HOST, None], ids=["UDP", "TCP"])
 @pytest.mark.parametrize(("kind", "count"), [("A", 6), ("A", 40), ("SRV", 4), ("SRV", 12)])
 async def test_each_record_comes_first_equally_often(peer, kind, count, host):
-    """Also if it is truncated, and for the C library, which uses only every second response."""
+    """Even if it is truncated, and for the C library, which uses only every second response."""
     shop(peer, count)
     resolver = open_resolver(peer, allowance=1 << 30)
     records = await resolver.records(ORDERS, kind, host=host)

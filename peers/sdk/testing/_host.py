@@ -170,6 +170,10 @@ class SimulatedListing(Listing):
         """Call a method of the `Reconciler`, whose lock only the mesh's thread may hold."""
         return self._loop.bridge.call(lambda: getattr(self._reconciler, method)(*args))
 
+    def step(self) -> None:
+        """Update the registration now; call it in the mesh's loop."""
+        self._reconciler.step(trio.current_time())
+
     def end(self) -> None:
         """Deregister without a drain; call it in the mesh's loop."""
         if not self.is_closed:
@@ -185,7 +189,7 @@ class SimulatedListing(Listing):
             GivenPeer(self.peer), self._local_spec, self._phase, grace=self._grace, probe=_is_open
         )
         self._reconciler.start()
-        self._reconciler.step(trio.current_time())  # from `STARTING` to `UP`
+        self.step()  # from `STARTING` to `UP`
         if self.peer.is_running:
             self._host.listings.append(self)
             self._loop.nursery.start_soon(self._run)
@@ -199,7 +203,7 @@ class SimulatedListing(Listing):
             now = trio.current_time()
             counts, is_shared = self._counter.take(now), self._reconciler.is_fault_shared
             self._reconciler.set_mark(rule.update(now, counts, is_shared=is_shared))
-            self._reconciler.step(now)
+            self.step()
             await trio.sleep(COUNT_INTERVAL)
         self._host.listings.remove(self)
 

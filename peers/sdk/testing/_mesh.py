@@ -36,6 +36,11 @@ _POLL_INTERVAL: Final = 0.005
 _SEEDS: Final = 3
 
 
+async def _poll_until(condition: Callable[[], bool]) -> None:
+    while not condition():  # noqa: ASYNC110 - as in `agreed`
+        await trio.sleep(_POLL_INTERVAL)
+
+
 @dataclass(slots=True)
 class _Slot:
     """The host and settings of a peer, which it keeps when it restarts."""
@@ -243,11 +248,14 @@ class MemoryMesh:
         on: AsgiLoop,
     ) -> None:
         number = self._number(peer)
-        instances = await self._places[number].process.serve(app, service, fields, on)
+        listings = await self._places[number].process.serve(app, service, fields, on)
         with trio.move_on_after(_SHOWN_WITHIN):
-            for instance in instances:
-                while not self._is_shown(number, instance):  # noqa: ASYNC110 - as in `agreed`
-                    await trio.sleep(_POLL_INTERVAL)
+            # A helper keeps its instance `STARTING` while its peer loads the registry.
+            await _poll_until(lambda: not self.peers[number]._expects_registry())
+            for listing in listings:
+                listing.step()
+            instances = [listing.instance for listing in listings if listing.instance is not None]
+            await _poll_until(lambda: all(self._is_shown(number, each) for each in instances))
 
     def _is_shown(self, owner: int, instance: Instance) -> bool:
         """Return whether all peers that the owner reaches show its instance as it does."""

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any, NamedTuple, cast
 
-from gossamer.peers.model import BadInput, Instance, ServiceFields, Unavailable, check_port
+from gossamer.peers.model import BadInput, ServiceFields, Unavailable, check_port
 from gossamer.peers.runtime.peer import PauseSwitch, Peer
 from gossamer.peers.sdk.contrib.options import HelperOptions
 from gossamer.peers.sdk.contrib.serving import ServedApplication, is_asgi
@@ -33,8 +33,8 @@ class Process:
 
     async def serve(
         self, app: Callable[..., Any], service: str | None, fields: dict[str, Any], on: AsgiLoop
-    ) -> list[Instance]:
-        """Start an application in place of the one at its port, and return its instances."""
+    ) -> list[SimulatedListing]:
+        """Start an application in place of the one at its port, and return its listings."""
         self._check(app, service, fields)
         given_port = fields.get("port")
         port = None if given_port is None else check_port(given_port)
@@ -67,7 +67,7 @@ class Process:
                 listing.end()
             earlier.application.stop()
         self._releases[port] = _Release(server, application, listings)
-        return [listing.instance for listing in listings if listing.instance is not None]
+        return listings
 
     def kill(self) -> None:
         """End all applications at once."""

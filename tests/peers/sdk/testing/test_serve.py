@@ -270,6 +270,17 @@ async def test_a_seed_repeats_the_choices_of_clients(autojump_clock):
     assert await statuses(1) == await statuses(1) != await statuses(2)
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(3))
+async def test_an_application_is_up_at_whatever_moment_of_a_join_it_starts(autojump_clock, seed):
+    async with memory_mesh(3, seed=seed) as mesh:
+        for delay in (step * 0.0005 for step in range(12)):
+            await mesh.restart(1)
+            await trio.sleep(delay)
+            await mesh.serve(1, asgi(), "orders")
+            assert [len(peer.lookup("orders")) for peer in mesh.peers] == [1, 1, 1], delay
+
+
 async def test_health_checks_reach_the_application(autojump_clock):
     async with memory_mesh(1) as mesh:
         (peer,) = mesh.peers

@@ -59,7 +59,7 @@ def keep_changing() -> None:
 
 
 async def make_calls() -> None:
-    """Call in each way at a fixed rate, and print the outcome of each call.
+    """Call in each way at a fixed rate, and print a line when a call begins and when it ends.
 
     A line of input has the name of the next phase, and its calls per second.
     """
@@ -78,7 +78,7 @@ async def make_calls() -> None:
         httpx.Limits(max_connections=None),
     )
     plain = httpx.AsyncClient(timeout=timeout, limits=limits)
-    servers, turns = _addresses("servers"), count()
+    servers, turns, numbers = _addresses("servers"), count(), count()
 
     async def try_in_turn(addresses: list[str]) -> httpx.Response:
         """Retry as the transport does: if the connection fails, but not after a read timeout."""
@@ -99,13 +99,19 @@ async def make_calls() -> None:
         return await try_in_turn([record.address for record in answer])
 
     async def call(phase: str, way: str, send: Callable[[], Awaitable[httpx.Response]]) -> None:
-        failure = ""
+        number = next(numbers)
+
+        def record(failure: str) -> None:
+            sys.stdout.write(json.dumps([number, phase, way, failure]) + "\n")
+            sys.stdout.flush()
+
+        record("unfinished")
         try:
             (await send()).raise_for_status()
         except (httpx.HTTPError, dns.exception.DNSException) as error:
-            failure = type(error).__name__
-        sys.stdout.write(json.dumps([phase, way, failure]) + "\n")
-        sys.stdout.flush()
+            record(type(error).__name__)
+        else:
+            record("")
 
     loop, orders = asyncio.get_running_loop(), [("", 1.0)]
     loop.add_reader(0, lambda: orders.extend(map(json.loads, os.read(0, 4096).splitlines())))

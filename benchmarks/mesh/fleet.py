@@ -94,13 +94,14 @@ class Fleet:
         return self.outcomes()
 
     def outcomes(self) -> Outcomes:
-        """Count the calls that have ended."""
+        """Count the calls; one that has not ended is a failure."""
         caller = self._programs[self._caller]
         for program in (caller, self._programs[self._other]):
             assert program.process.poll() is None, program.log.read_text()
+        lines = caller.output.read_text().split("\n")[:-1]
+        latest = {number: outcome for number, *outcome in map(json.loads, lines)}
         found: Outcomes = defaultdict(Counter)
-        for line in caller.output.read_text().split("\n")[:-1]:
-            phase, way, error = json.loads(line)
+        for phase, way, error in latest.values():
             found[phase, way][error] += 1
         return found
 

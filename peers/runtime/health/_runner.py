@@ -3,7 +3,7 @@
 A check without a decision yet runs immediately; if a peer begins many, a thousand a second.
 Other checks first run at a random moment of the interval, and so does the new check after its
 decision: the checks of a thousand services that begin together must not run together.
-The next run comes an interval after the end of the last one, so runs never overlap.
+The next run comes about an interval after the end of the last one, so runs never overlap.
 Between runs, a late success or a flapping check may wait for its instance to be needed.
 """
 

@@ -238,6 +238,14 @@ async def test_the_delay_ends_without_a_further_report(autojump_clock):
         await until(lambda: is_up(peer), 0.6)
 
 
+async def test_deregister_after_does_not_wait_for_the_next_interval(autojump_clock):
+    check = {**HTTP, "interval": 60, "fall": 1, "deregister_after": 5}
+    async with open_server(checks=[check]) as (peer, server):
+        server.status = 500
+        await until(lambda: not is_up(peer), 65)
+        assert 4.5 < await until(lambda: not peer.lookup("orders", all=True), 60) < 5.5
+
+
 async def test_deregister_after_spares_a_check_that_has_yet_to_rise(autojump_clock):
     async with open_server(checks=[{**HTTP, "rise": 3, "deregister_after": 2}]) as (peer, server):
         server.status = 500

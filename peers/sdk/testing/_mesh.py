@@ -28,7 +28,7 @@ PEERS_LIMIT: Final = 256
 _AGREED_WITHIN: Final = 60.0
 # Seconds after `heal` in which `agreed` expects a program's peer back; a test may still cut it off.
 _HEALS_WITHIN: Final = 30.0
-# Seconds that `serve` waits for other peers; only a faulty network makes it wait that long.
+# Seconds that `serve` waits for the mesh; only a faulty network makes it wait that long.
 _SHOWN_WITHIN: Final = 5.0
 # Seconds between two comparisons of the peers.
 _POLL_INTERVAL: Final = 0.005
@@ -37,7 +37,7 @@ _SEEDS: Final = 3
 
 
 async def _poll_until(condition: Callable[[], bool]) -> None:
-    while not condition():  # noqa: ASYNC110 - as in `agreed`
+    while not condition():  # noqa: ASYNC110 - a state of several peers has no event
         await trio.sleep(_POLL_INTERVAL)
 
 

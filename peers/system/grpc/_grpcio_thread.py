@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from errno import EADDRINUSE
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import unquote
 
 import grpc
@@ -40,6 +40,14 @@ _MILLISECONDS = 1000
 _SMALL = 64 * 1024
 # In seconds: after a large message, until its memory is returned to the system.
 _TRIM_AFTER = 1.0
+
+
+def _log_loop_error(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    # Older grpcio wakes all loops of the process for one event, and the late ones read nothing:
+    # https://github.com/grpc/grpc/issues/25364
+    is_in_poller = "PollerCompletionQueue" in context["message"]
+    if not (is_in_poller and isinstance(context.get("exception"), BlockingIOError)):
+        loop.default_exception_handler(context)
 
 
 class GrpcioServer(grpc.GenericRpcHandler):
@@ -79,6 +87,7 @@ class GrpcioServer(grpc.GenericRpcHandler):
 
     async def _serve(self) -> None:
         loop = asyncio.get_running_loop()
+        loop.set_exception_handler(_log_loop_error)
 
         def wake(act: Callable[[], object]) -> None:
             with suppress(RuntimeError):  # the loop has ended

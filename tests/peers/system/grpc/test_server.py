@@ -140,6 +140,15 @@ async def test_an_error_of_a_service_ends_one_call_alone(caplog) -> None:
     assert (counted["echo_grpc_calls"], counted["echo_grpc_calls_failed"]) == (2, 1)
 
 
+async def test_two_servers_in_a_process_log_no_error(caplog) -> None:
+    """Only an older grpcio provokes one, as in `make lowest`."""
+    async with serving(Echo().host) as port, serving(Echo().host):
+        with connected(port) as channel:
+            for _ in range(200):
+                assert await in_thread(ask, channel, "/echo/call", b"hello") == b"hello!"
+    assert not caplog.records
+
+
 async def test_a_message_above_the_limit_is_refused() -> None:
     echo = Echo(limits=GrpcLimits(message_bytes=1000))
     async with serving(echo.host) as port:

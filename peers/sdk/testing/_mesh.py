@@ -255,7 +255,7 @@ class MemoryMesh:
             for listing in listings:
                 listing.step()
             instances = [listing.instance for listing in listings if listing.instance is not None]
-            await _poll_until(lambda: all(self._is_shown(number, each) for each in instances))
+            await _poll_until(lambda: all(self._is_shown(number, own) for own in instances))
 
     def _is_shown(self, owner: int, instance: Instance) -> bool:
         """Return whether all peers that the owner reaches show its instance as it does."""

@@ -12,6 +12,7 @@ from gossamer.peers.model import STILL_RUNNING, CheckPlan, CheckTarget
 
 from ._base import CheckAddress, CheckWarning, CheckWrapper, describe
 from ._function import FunctionCheck
+from ._need import TIMED_OUT
 from ._response_times import MAX_OPEN_TIME, CheckResult, ResponseTimes
 
 # In characters. It bounds the memory for outputs; other peers receive a shorter text.
@@ -99,7 +100,7 @@ class Prober:
 
     def describe_timeout(self) -> CheckResult:
         """Return the result of a run that has timed out."""
-        check, output = self._plan.check, f"no response within {self._plan.timeout:g} s"
+        check, output = self._plan.check, f"{TIMED_OUT}{self._plan.timeout:g} s"
         if isinstance(check, FunctionCheck) and check.is_blocked:
             output += f": {STILL_RUNNING}"
         return CheckResult("critical", output)

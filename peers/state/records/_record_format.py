@@ -17,6 +17,8 @@ Every version reads them in the same way. A later version adds items behind them
 one byte string, the tail, and copied into every record that is made from this one.
 A change that does not fit this scheme needs another form or another family; peers of earlier
 versions replicate such records without reading them.
+Also frozen are two prefixes of a check's output, `it is slow, ` and `no response within `, which
+other peers read (health/_need.py). Put any further such state into `RecordExtensions`.
 
 Bytes from the mesh are refused unless each known item has the right type and passes the check for
 user input; outside the large families (_large.py), it must be within the earlier limits too.

@@ -99,6 +99,18 @@ async def one_is_slow(fleet):
     await fleet.send(4, 120, patience=5)
 
 
+async def two_are_slow(fleet):
+    for server in fleet.servers[1:]:
+        server.delay = lambda: 7.0
+    await fleet.send(1, 120, patience=5)
+
+
+async def one_is_slow_and_one_dead(fleet):
+    fleet.servers[1].delay = lambda: 7.0
+    await fleet.servers[2].crash()
+    await fleet.send(1, 120, patience=5)
+
+
 def crashes(crashing, *, dies=False):
     async def keep_crashing(fleet, server):
         await trio.sleep(fleet.rng.uniform(0, 26))
@@ -137,6 +149,9 @@ SCENARIOS = {
     "queues jump to 3 s": Scenario(queues(3, within=0.01), 0),
     "queues jump to 7 s": Scenario(queues(7, within=0.01), 4 * (7 - 5)),
     "queues jump to 20 s": Scenario(queues(20, within=0.01), 4 * (20 - 5)),
+    # A check takes up to 10 s to remove a slow server.
+    "two are slow for good": Scenario(two_are_slow, 10),
+    "one is slow, and one is dead": Scenario(one_is_slow_and_one_dead, 10),
     # These limits are the most failures with strict timeouts, over all seeds.
     "two of three freeze": Scenario(two_freeze, 27),
     "one is slow for good": Scenario(one_is_slow, 11),

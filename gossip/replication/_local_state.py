@@ -4,7 +4,7 @@ Changes are collected for a moment, and sent as deltas that fit into a datagram.
 If a change is too large for that, the peer announces only the new version (the head), and others
 fetch the change.
 
-After a new epoch, others replace their replica by whatever is announced first.
+After a restart or a new epoch, others replace their replica by whatever is announced first.
 So that must be the whole part, either in one rumor or by its head.
 
 Some records matter, such as those of instances; others are only reminders, such as those of deleted
@@ -83,8 +83,8 @@ class LocalState(Component):
         # The latest operations after that version. Rumors are merged one by one, so they need the
         # replaced values, which the log lacks.
         self._unannounced: list[Operation] = []
-        # Whether others will replace their replica by the next announcement.
-        self._replaces = False
+        # Whether others may have a replica of an earlier epoch.
+        self._has_predecessor = False
         self._is_bulk = False
         self._announced_at = float("-inf")
         self._announcing = False
@@ -164,7 +164,7 @@ class LocalState(Component):
         self._unannounced.clear()
         self._append(list(records.items()) or [("", None)])
         self._announced = 0
-        self._replaces = True
+        self._has_predecessor = True
         self._want_announcement(now)
 
     def go_on(self, before: "LocalState", now: float) -> None:
@@ -238,7 +238,7 @@ class LocalState(Component):
         operations, self._unannounced = self._unannounced, []
         is_partial = since + len(operations) != part.version
         limit = self._rumor_limit - len(part.owner.encode()) - _DELTA_COST
-        replaces, self._replaces = self._replaces, False
+        replaces = self._has_predecessor and since == 0
         is_bulk, self._is_bulk = self._is_bulk, False
         if is_bulk or is_partial or not _are_rumors(operations, limit, at_once=replaces):
             payload = encode_head(part.owner, part.epoch, part.version)
@@ -288,6 +288,7 @@ class LocalState(Component):
         Returns False if the mesh has already returned a later version.
         """
         self._kept = None if is_new else (epoch, version)
+        self._has_predecessor |= not is_new
         return (epoch, version) >= self._reported
 
     def report_previous_life(
@@ -305,6 +306,7 @@ class LocalState(Component):
             self.resumed, self._reported = True, head
             heard = inf if age is None else age / 1000
             self._events.append(PreviousLife(records, heard, self._kept is not None))
+        self._has_predecessor = True
         if self.part.version == 0:
             self._append([("", None)])
         # Wait a moment, so that the records that the user takes over are in the same announcement.

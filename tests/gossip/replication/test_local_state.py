@@ -231,3 +231,21 @@ def test_the_records_of_a_rival_are_no_earlier_life():
     peer.local.report_previous_life((EPOCH, 1), {"key": b"rival"}, None, NOW)
     peer.local.report_previous_life((EPOCH - 1, 1), {}, None, NOW)
     assert peer.events() == [PreviousLife({})]
+
+
+@pytest.mark.parametrize(
+    ("learn", "first"),
+    [
+        (lambda local: local.recall(EPOCH - 1, 4), [4]),
+        (lambda local: local.report_previous_life((EPOCH - 1, 4), {}, 0, NOW), [5]),
+        (lambda local: local.recall(0, 0, is_new=True), [(0, 2), (2, 4)]),
+    ],
+    ids=["from the disk", "from the mesh", "no earlier life"],
+)
+def test_a_part_that_replaces_an_earlier_life_is_first_announced_whole(learn, first):
+    peer = Writer()
+    learn(peer.local)
+    peer.local.publish_all(_records(4, 300), peer.now)
+    assert peer.announced() == first
+    peer.local.publish_all(_records(4, 299), peer.now)
+    assert len(peer.announced()) == 2

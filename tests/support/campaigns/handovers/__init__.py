@@ -1,0 +1,16 @@
+"""Routine operations on whole peers, judged at every change at every peer, on a virtual clock.
+
+The operator follows the manual. So at each ready peer, newcomers included:
+
+- a healthy instance is `UP` with its values, and a key has its acknowledged value;
+- an instance that is drained, sick or deregistered is not listed, and a deleted key is absent.
+
+A wrong response is a `Gap`. Only a mark excuses it, for a bounded time, or a rule of the manual.
+
+    plans.py       what decides a run, and the plan of each seed
+    hosts.py       starts and stops peers, and sends them requests
+    clients.py     writes the entries, renews them, and fails over
+    operations.py  the manual's procedures; add a method here, and its name to `STEPS`
+    judge.py       what each entry must look like, and the gaps
+    runs.py        runs a plan, and shrinks it
+"""

@@ -1,0 +1,139 @@
+"""The manual's routine operations. Each public method is a step of a plan, and takes its host."""
+
+import shutil
+from contextlib import suppress
+from math import inf
+
+import trio
+from trio import current_time as now
+from virtual.whole_peers import status, until
+
+from gossamer import NotFound
+
+from .judge import SPREAD
+
+
+class Operations:
+    def __init__(self, fleet, clients):
+        self._fleet, self._clients = fleet, clients
+        self._plan, self._note = fleet.plan, fleet.judge.note
+
+    async def restart(self, host, how="stops"):
+        await self._stop(host, how)
+        await self._fleet.start(host)
+        await self._expect_back(host, registers=not self._plan.disk)
+
+    async def crash(self, host):
+        await self.restart(host, "crashes")
+
+    async def rolling(self, _host):
+        for host in self._fleet.hosts:
+            await self.restart(host)
+            await trio.sleep(self._plan.pause)
+
+    async def relocate(self, host):
+        """Start a peer at a new address, with its name and its directory."""
+        host.subnet += 1
+        await self.restart(host)
+
+    async def wipe(self, host):
+        """Start a peer again with its name, but with an empty directory."""
+        await self._stop(host, "leaves")
+        shutil.rmtree(host.data_dir, ignore_errors=True)
+        await self._fleet.start(host)
+        await self._expect_back(host, registers=True)
+
+    async def outage(self, _host):
+        """Crash all peers once their disks are current, and start them together."""
+        await trio.sleep(70)
+        async with trio.open_nursery() as nursery:
+            for host in self._fleet.hosts:
+                nursery.start_soon(self._fleet.stop, host, "crashes")
+        await trio.sleep(self._plan.down)
+        async with trio.open_nursery() as nursery:
+            for host in self._fleet.hosts:
+                nursery.start_soon(self._fleet.start, host)
+
+    async def grow(self, _host=None):
+        await self._fleet.start(host := self._fleet.add_host())
+        return host
+
+    async def shrink(self, host):
+        if len(self._fleet.hosts) == 3:
+            await self.grow()
+            await trio.sleep(self._plan.pause)
+        await self._stop(host, "leaves")
+        self._fleet.hosts.remove(host)
+        await self._rehome(host, self._fleet.ready_host())
+
+    async def replace(self, host, how="leaves"):
+        """Follow "Replace a host", with a new name."""
+        await self._stop(host, how)
+        self._fleet.hosts.remove(host)
+        await self._rehome(host, await self.grow())
+        peer = self._fleet.hosts[0].peer
+        await until(lambda: status(peer, host.peer.name) in {"dead", "left"}, 60, 0.5)
+        await trio.sleep(SPREAD + self._plan.period)  # heartbeats must first reach another peer
+        self._note(f"{host} is forgotten")
+        peer.forget(host.peer.name)
+        self._fleet.send_visitor()
+
+    async def lose(self, host):
+        await self.replace(host, "vanishes")
+
+    async def move(self, host):
+        """Point a host's clients at another peer, while theirs still runs."""
+        if self._plan.family == "file":
+            return
+        target = self._fleet.ready_host(besides=host)
+        self._note(f"clients move from {host} to {target}")
+        for entry in self._clients.at(host):
+            entry.at = entry.home = target
+            if not self._plan.fails_over:
+                await self._clients.register(entry)
+
+    async def reload(self, host):
+        """Give half of a host's entries new values; all must stay listed meanwhile."""
+        self._note(f"{host} reloads")
+        entries = self._clients.at(host)
+        for entry in entries[::2]:
+            entry.value, entry.spreads_until = entry.value + "2", now() + SPREAD
+        for entry in entries:
+            await self._clients.register(entry)
+        self._clients.write_files(host)
+        host.peer.reload()
+
+    async def _stop(self, host, how):
+        """End a peer, and let its downtime pass."""
+        # "Upgrade" in operations.md: such instances stay listed only with a restart grace.
+        may_end = self._plan.ends_with_peer and not (how == "stops" and self._plan.grace)
+        if may_end:
+            for entry in self._clients.at(host):
+                entry.may_lack_until = inf
+        await self._fleet.stop(host, how)
+        self._fleet.send_visitor()
+        await trio.sleep(0.3)
+        for entry in self._clients.entries:
+            if entry.home is host and entry.role.startswith("late") and not may_end:
+                with suppress(NotFound):  # the judge has reported that
+                    await self._clients.apply_role(entry, self._fleet.ready_host())
+        await trio.sleep(self._plan.down)
+
+    async def _expect_back(self, host, *, registers):
+        """End the excuse of the instances that ended with their peer."""
+        for entry in self._clients.entries:
+            if entry.may_lack_until == inf:
+                entry.may_lack_until = now() + SPREAD + self._plan.period
+                if registers and entry.at is host and not entry.is_removed:
+                    await self._clients.register(entry)
+
+    async def _rehome(self, old, new):
+        for entry in self._clients.entries:
+            if entry.home is old:
+                entry.home = new
+            if entry.at is old and not self._plan.fails_over:
+                entry.at = new
+        if self._plan.family == "file":
+            self._clients.write_files(new)
+            new.peer.reload()
+        await self._expect_back(new, registers=True)

@@ -1,5 +1,6 @@
 """Values that clients encrypt before they store them."""
 
+import pickle
 from pathlib import Path
 from unicodedata import normalize
 
@@ -66,3 +67,62 @@ def test_a_value_is_read_by_the_same_name_in_other_characters(tmp_path: Path) ->
     apart, composed = normalize("NFD", "clé"), normalize("NFC", "clé")
     assert keys.decrypt(composed, keys.encrypt(apart, "1")) == b"1"
     assert keys.decrypt(apart, keys.encrypt(composed, "1")) == b"1"
+
+
+@pytest.fixture
+def wait(monkeypatch):
+    """A function that advances the clock of all `ValueKeys`."""
+    waits = []
+    monkeypatch.setattr(
+        "gossamer.peers.runtime.encryption._value_keys.monotonic", lambda: sum(waits)
+    )
+    return waits.append
+
+
+@pytest.mark.parametrize("new_id", [1, 2])
+def test_running_programs_follow_a_rotation(tmp_path, monkeypatch, wait, new_id):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    reader, writer = keys_in(tmp_path / "keys", 1), ValueKeys("~/keys")
+    old = writer.encrypt("key", "old")
+    newcomer = keys_in(tmp_path / "keys", new_id)
+    assert reader.decrypt("key", newcomer.encrypt("key", "new")) == b"new"
+    wait(3)
+    assert newcomer.decrypt("key", writer.encrypt("key", "new")) == b"new"
+    assert reader.decrypt("key", old) == writer.decrypt("key", old) == b"old"
+
+
+def test_keys_stay_while_the_file_is_half_written_or_missing(tmp_path, wait):
+    path = tmp_path / "keys"
+    keys, reader = keys_in(path, 1, 2), ValueKeys(path)
+    content, foreign = path.read_bytes(), keys_in(tmp_path / "other", 3).encrypt("key", "1")
+    for length in range(len(content), -20, -20):
+        path.write_bytes(content[:length]) if length > 0 else path.unlink()
+        wait(3)
+        with pytest.raises(BadInput, match="with key 3"):
+            reader.decrypt("key", foreign)
+        assert reader.decrypt("key", keys.encrypt("key", "1")) == b"1"
+
+
+def test_ordinary_calls_touch_no_file(tmp_path, monkeypatch, wait):
+    keys = keys_in(tmp_path / "keys", 1)
+    wait(3)
+    keys.encrypt("key", "1")
+    with monkeypatch.context() as patch:
+        patch.delattr("os.stat")
+        patch.delattr("os.open")
+        wait(1.9)
+        value = keys.encrypt("key", "1")
+        wait(60)
+        assert keys.decrypt("key", value) == b"1"
+
+
+def test_a_copy_for_another_process_follows_the_file_too(tmp_path):
+    copy = pickle.loads(pickle.dumps(keys_in(tmp_path / "keys", 1)))
+    assert copy.decrypt("key", keys_in(tmp_path / "keys", 2).encrypt("key", "1")) == b"1"
+
+
+def test_a_pickle_without_a_file_keeps_its_keys():
+    keys = object.__new__(ValueKeys)
+    vars(keys).update(_use=1, _secrets={1: bytes(32)})
+    copy = pickle.loads(pickle.dumps(keys))
+    assert copy.decrypt("key", copy.encrypt("key", "1")) == b"1"

@@ -75,6 +75,7 @@ from .state import (
     RenewalsHeard as RenewalsHeard,
     SeedIsSelf as SeedIsSelf,
     SeedReturned as SeedReturned,
+    SeedUsesKey as SeedUsesKey,
     SeenElsewhere as SeenElsewhere,
     Status as Status,
     StrangeMeshMet as StrangeMeshMet,

@@ -408,7 +408,8 @@ class Seeds(Component):
 
     def has_failed_with(self, address: Address, why: str) -> bool:
         """Whether the last attempt with a seed failed for this reason."""
-        return address in self._seeds and self._seeds[address].failure == why
+        seed = self._seeds.get(address) or self._remembered.get(address)
+        return seed is not None and seed.failure == why
 
     def note_vacancy(self, address: Address, *, is_vacant: bool) -> bool:
         """Note whether an attempt found nobody to join at a seed; return whether that matters."""

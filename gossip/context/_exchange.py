@@ -22,7 +22,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import Literal
 
-from gossamer.gossip.envelope import Refused, Seal
+from gossamer.gossip.envelope import Refused, RefusedThere, Seal
 from gossamer.gossip.messages import (
     Another,
     Foreign,
@@ -104,7 +104,7 @@ class Exchange:
         self.has_spoken = False
         """Whether the other side has sent a frame that cannot be a recording."""
         self.refused: Refused | None = None
-        """The reason why this side refused the last frame, if that ended the conversation."""
+        """The reason why either side refused a frame, if that ended the conversation."""
         self.in_steps = False
         """If the driver sets this, it must call `step` while `steps` remain of the last frame."""
         self.steps = deque[MergeStep]()
@@ -159,7 +159,7 @@ class Exchange:
             except Unknown:
                 self._ignore(max(len(frame), len(body)))
             else:
-                self._dispatch(said, now)
+                self._dispatch(said, frame, now)
             self.moved(len(frame))
         except Malformed:
             self._refuse(Refused("malformed"), now)
@@ -184,10 +184,11 @@ class Exchange:
         else:
             step(now)
 
-    def _dispatch(self, frame: Frame, now: float) -> None:
+    def _dispatch(self, frame: Frame, envelope: bytes, now: float) -> None:
         if isinstance(frame, Foreign):
             self._endpoint.refusals.note_own_key(self.address, now)
-            self.fail("key refused", now)
+            self.refused = RefusedThere(envelope)
+            self.fail(self.refused.reason, now)
             return
         self._handle(frame, now)
         if isinstance(frame, Progress):

@@ -20,6 +20,7 @@ from ._seal import (
     ForeignKey as ForeignKey,
     ForeignVersion as ForeignVersion,
     Refused as Refused,
+    RefusedThere as RefusedThere,
     Seal as Seal,
     describe_key as describe_key,
     key_remedy as key_remedy,

@@ -56,6 +56,15 @@ class ForeignKey(Refused):
         self.held = held
 
 
+class RefusedThere(Refused):
+    """The other side refuses this peer's key, and said so with a key that this peer accepts."""
+
+    def __init__(self, envelope: bytes) -> None:
+        super().__init__("key refused")
+        self.key_id: int = HEADER.unpack_from(envelope)[3]
+        """The key that the other side seals with; 0 for plain text."""
+
+
 def describe_key(key_id: int, me: Speaker = Speaker.PEER, *, held: bool) -> str:
     """Return a description of a `ForeignKey`'s sender, as the end of a sentence."""
     if key_id == 0:

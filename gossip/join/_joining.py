@@ -18,6 +18,7 @@ from collections.abc import Collection
 
 from gossamer.gossip.admission import SEEDS_FIRST, Given, MeshIds, MeshVisits, Seeds
 from gossamer.gossip.context import REFUSAL, Component, Context
+from gossamer.gossip.envelope import RefusedThere
 from gossamer.gossip.membership import LocalMember
 from gossamer.gossip.messages import Denial, Denied, EpochRefused
 from gossamer.gossip.state import (
@@ -28,6 +29,7 @@ from gossamer.gossip.state import (
     MeshBegun,
     MeshLeft,
     Reason,
+    SeedUsesKey,
     Status,
 )
 from gossamer.gossip.sync import ContactPings, Exchanges, SyncExchange, explain
@@ -185,12 +187,22 @@ class Joining(Component):
         elif exchange.purpose == "join" and reason is not None:
             why = explain(exchange, reason, self._speaker)
             is_vacant = reason == REFUSAL or self._is_unrelated(exchange, reason, why)
+            self._report_key(exchange, why)
             self._seeds.failed(exchange.address, why, exchange.retry_after, now)
             if self._seeds.note_vacancy(exchange.address, is_vacant=is_vacant):
                 self._look_whether_first(now)
             self._forget_if_meant_elsewhere(now)
         self.near_member.exchange_ended(exchange, now)
         self._join_more(now)
+
+    def _report_key(self, exchange: SyncExchange, why: str) -> None:
+        """Report the key of a seed that refuses this peer's key again.
+
+        After its first refusal the other seeds get their chance, since it may be the outdated one.
+        """
+        is_repeated = not self.exchanged and self._seeds.has_failed_with(exchange.address, why)
+        if is_repeated and isinstance(exchange.refused, RefusedThere):
+            self._events.append(SeedUsesKey(exchange.refused.key_id))
 
     def _is_unrelated(self, exchange: SyncExchange, reason: str, why: str) -> bool:
         """Whether a port has a peer of another project, which has not announced itself as ours."""

@@ -64,6 +64,7 @@ from ._events import (
     RenewalsHeard as RenewalsHeard,
     SeedIsSelf as SeedIsSelf,
     SeedReturned as SeedReturned,
+    SeedUsesKey as SeedUsesKey,
     SeenElsewhere as SeenElsewhere,
     StepCause as StepCause,
     StrangeMeshMet as StrangeMeshMet,

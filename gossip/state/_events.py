@@ -495,6 +495,13 @@ class OwnKeyRefused:
 
 
 @slotted
+class SeedUsesKey:
+    """A seed keeps refusing this peer's join, and seals with another key that this peer has."""
+
+    key_id: int
+
+
+@slotted
 class LeaveCompleted:
     """Enough peers acknowledged the departure, or the time for it is over."""
 
@@ -569,6 +576,7 @@ Event = (
     | KeyRefused
     | VersionRefused
     | OwnKeyRefused
+    | SeedUsesKey
     | LeaveCompleted
     | LeasesRenewed
     | RenewalsHeard

@@ -501,7 +501,7 @@ def test_who_seals_with_a_key_that_went_is_told_in_one_it_accepts() -> None:
     mesh.run_for(10.0)
 
     assert [event for _, peer, event in mesh.events(OwnKeyRefused) if peer is late]
-    assert not late.gossip.joined
+    assert late.gossip.joined
 
 
 def test_a_peer_without_a_key_file_is_kept_out() -> None:

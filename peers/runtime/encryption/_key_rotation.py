@@ -7,6 +7,8 @@ The decision travels in the key record of each peer, and each peer carries it ou
 A member that is away receives the decision when it returns.
 It can return, because a peer refuses to remove a key while a known member seals with it, unless
 the operator uses force.
+A peer that was no member meanwhile is refused at its join. The refusal is sealed with the key that
+the mesh uses, so the peer switches to that key if it has it.
 
 No message from other peers makes a peer send or accept plain text again.
 """
@@ -27,6 +29,7 @@ from gossamer.gossip import (
     Malformed,
     Quarantine,
     RecordTooLarge,
+    SeedUsesKey,
     SettingError as ProtocolError,
     compose,
     key_label,
@@ -41,7 +44,7 @@ from ._held_ring import HeldRing
 from ._key_edits import follow_edit, why_restart
 from ._key_records import KeyRecord, KeysOfOthers, decode_key_record
 from ._key_report import report, summarize
-from ._signed_key_orders import PLAIN_NAMED, KeyDecision, KeyDecisions, KeyVerb, Named
+from ._signed_key_orders import PLAIN_NAMED, KeyDecision, KeyDecisions, KeyVerb, Named, key_in_use
 
 if TYPE_CHECKING:
     from gossamer.gossip.envelope.keyed_seal import KeyedSeal
@@ -89,6 +92,8 @@ class Keys:
         self._held = HeldRing(gossip.name, seal, decisions, save, read)
         self.heard = KeysOfOthers(gossip, quarantine)
         self._published: bytes | None = None
+        # The key that the file says to use, if this peer needed another one to join.
+        self._outdated: Named | None = None
         self.refused = 0
         self.has_handlers = False
         """Whether plain text would let strangers start commands at this peer."""
@@ -175,7 +180,11 @@ class Keys:
         """Apply what is safe of the file's ring; return a sentence for each part that is not."""
         held, before = self._held, self.ring
         held.stored = stored
-        ring, objections = follow_edit(before, stored, held.decisions.removed, self.heard)
+        if key_in_use(stored) != self._outdated:
+            self._outdated = None
+        ring, objections = follow_edit(
+            before, self._wanted_ring(), held.decisions.removed, self.heard
+        )
         held.use(ring)
         if ring.accepted != before.accepted:
             self._hear_again(now)
@@ -186,6 +195,13 @@ class Keys:
         if removed := ", ".join(map(key_label, held.unsaved_removals)):
             problems.append(f"the mesh has removed {removed}: edit {self._file} before a restart")
         return problems
+
+    def _wanted_ring(self) -> KeyRing:
+        """Return the file's ring, without a return to the key that the mesh has refused."""
+        stored = self._held.stored
+        if key_in_use(stored) == self._outdated and self.ring.use in stored.accepted:
+            return stored.using(self.ring.use)
+        return stored
 
     def _describe_wait(self, objection: str) -> str:
         sentence = f"the edit of {self._file} waits: {objection}"
@@ -199,7 +215,7 @@ class Keys:
 
     def why_restart(self) -> str | None:
         """Return the part of an edit that only a restart applies, if there is one."""
-        return why_restart(self.ring, self._held.stored, self._held.decisions.removed)
+        return why_restart(self.ring, self._wanted_ring(), self._held.decisions.removed)
 
     # Reports
 
@@ -232,10 +248,18 @@ class Keys:
         self.heard.store_record(owner, record)
         self._hear_decisions(record, now)
 
-    def handle_all(self, events: Iterable[Event], _: float) -> None:
+    def handle_all(self, events: Iterable[Event], now: float) -> None:
         """Handle events of the core that came together."""
         for event in events:
             self.heard.handle(event)
+            if type(event) is SeedUsesKey:
+                self._join_with(event.key_id, now)
+
+    def _join_with(self, key_id: int, now: float) -> None:
+        if key_id != PLAIN and key_id in self.ring.accepted:
+            self._outdated = key_in_use(self._held.stored)
+            self._held.use(self.ring.using(key_id))
+            self._tell(now)
 
     def _hear_decisions(self, record: KeyRecord, now: float) -> None:
         told = record.decisions

@@ -308,3 +308,45 @@ async def test_opposite_edits_across_a_partition_lock_out_nobody(fleet, autojump
     assert "key 1 is still needed by p3" in problems(peers[0])
     await fleet.edit(ring(agreed))
     await until(lambda: states(*peers) == {(agreed.id, (agreed.id,))}, 30, interval=1)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("by", ["commands", "edits"])
+@pytest.mark.parametrize(("old", "new"), [(1, 2), (3, 1), (PLAIN, 2)])
+async def test_a_job_that_missed_a_rotation_joins_with_the_key_of_the_mesh(
+    fleet, autojump_clock, by, old, new
+):
+    stale = ring(ONE, TWO, THREE, use=old, plain=old == PLAIN)
+    peers = await fleet.start(stale)
+    if by == "edits":
+        await fleet.edit(ring(key(new)))
+    else:
+        peers[0].keys.use(new)
+        await trio.sleep(3)
+        for key_id in sorted(stale.accepted.keys() - {new}):
+            peers[0].keys.remove(key_id or "plain")
+    await until(lambda: states(*peers) == {(new, (new,))}, 30, 1)
+    write_key_file(fleet.folder / "job", stale)
+    seeds = [f"10.0.0.{number}:7940" for number in (1, 2, 3, 9)]
+    job = await fleet.town.start(4, key_file=fleet.folder / "job", join=seeds)
+    await until(lambda: alive(job) == 4, 2)
+    await trio.sleep(SECONDS)
+    assert (job.info().keys.use, alive(job), problems(job)) == (new, 4, "")
+
+
+async def test_a_refused_newcomer_does_not_fall_back_to_plain_text(fleet, autojump_clock):
+    await fleet.start(ring(TWO, use=PLAIN, plain=True), names=["p1"])
+    write_key_file(fleet.folder / "job", ring(ONE, plain=True))
+    job = await fleet.town.start(2, key_file=fleet.folder / "job")
+    await trio.sleep(SECONDS)
+    assert (job.info().keys.use, alive(job)) == (1, 1)
+
+
+async def test_a_seed_that_is_being_shut_out_does_not_bring_its_key_back(fleet, autojump_clock):
+    _, second = await fleet.start(ring(ONE), names=["p1", "p2"])
+    await fleet.edit(ring(ONE, TWO, use=2), second)
+    write_key_file(fleet.folder / "p3", ring(ONE, TWO, use=2))
+    seeds = ["10.0.0.1:7940", "10.0.0.2:7940"]
+    third = await fleet.town.start(3, key_file=fleet.folder / "p3", join=seeds)
+    await trio.sleep(SECONDS)
+    assert (third.info().keys.use, status(third, "p2")) == (2, "alive")

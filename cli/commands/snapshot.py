@@ -147,13 +147,16 @@ def _summary(content: Snapshot) -> dict[str, object]:
 def _report(content: Snapshot, headline: str, as_json: bool) -> None:
     if as_json:
         print_json(_summary(content))
-        return
-    keys = ", ".join(content.key_files) or "no key file"
-    say(f"{headline}: peer {content.peer}, {number(content.records, 'record')}, {keys}.")
-    if not content.key_files:
-        note("If the peer uses a key file in another directory, that file needs its own backup.")
+    else:
+        keys = ", ".join(content.key_files) or "no key file"
+        say(f"{headline}: peer {content.peer}, {number(content.records, 'record')}, {keys}.")
+        if not content.key_files:
+            note(
+                "If the peer uses a key file in another directory, that file needs its own backup."
+            )
     if not content.up_to_date:
         note(
-            "The peer did not confirm that its disk was up to date, so the snapshot may lack recent"
-            f" changes; see '{suggest('info')}' at that peer."
+            "Warning: The peer did not confirm that its disk was up to date, so the snapshot may"
+            f" lack recent changes; see '{suggest('info')}' at that peer."
+            f" Date of its data: {with_age(describe_origin(content)['data_at'])}."
         )

@@ -14,6 +14,7 @@ Each record has a checksum, because SQLite has them only in its log, and a damag
 spread to other peers.
 """
 
+import os
 import sqlite3
 from contextlib import suppress
 from ipaddress import ip_address
@@ -79,6 +80,7 @@ class RegistryFile:
         self._connection = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
         try:
             self._prepare()
+            self._path, self._status = path.absolute(), path.stat()
         except BaseException:
             self._connection.close()
             raise
@@ -95,6 +97,14 @@ class RegistryFile:
         except BaseException:
             file.close()
             raise
+
+    @property
+    def is_gone(self) -> bool:
+        """Whether its path no longer leads to this file; SQLite would go on writing to it."""
+        try:
+            return not os.path.samestat(self._path.stat(), self._status)
+        except OSError as error:
+            return isinstance(error, FileNotFoundError | NotADirectoryError)
 
     def read(self) -> StoredState:
         """Return the content; raises `UnusableFile` if any of it is damaged."""

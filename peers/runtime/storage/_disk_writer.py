@@ -7,12 +7,14 @@ synced; callers that come during this write share the batch after it.
 The `Journal` decides what each batch contains.
 
 If the disk is full or cannot be written to, the peer goes on, gives the `reason`, and tries again.
+`DiskHealth` decides for how long that reason lasts.
 """
 
 import sqlite3
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import chain
 
 import trio
 
@@ -35,6 +37,7 @@ from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import Supervisor
 
 from ._data_directory import FLUSH_REQUEST, DataDirectory
+from ._disk_health import DiskHealth
 from ._downgrade_copy import KeptFile, marked_parts, renew_offers
 from ._opening import (
     EarlierLife,
@@ -93,14 +96,20 @@ class DiskWriter:
         self._hurried = trio.Event()
         self._tried = trio.Event()
         self._counts = {"disk_writes": 0, "disk_writes_failed": 0}
-        self.reason: Reason | None = None
-        """Why a restart would lose new changes; None if it would not."""
+        self._health = DiskHealth(
+            storage, wall=wall, changed=changed, has_view=lambda: self.journal.has_written_view
+        )
         has_same_seeds = not {*seeds()}.isdisjoint(storage.seeds or ())
         self._may_move = not (storage.is_restored or has_same_seeds)
         # Set by the worker; the peer's thread then searches for the moved data.
         self._has_moved = False
         self.unmerged = UnmergedData(self._directory, wall(), self._moves_unintentionally)
         when_forked(self, type(self)._after_fork)
+
+    @property
+    def reason(self) -> Reason | None:
+        """As `Disk.reason`."""
+        return self._health.reason
 
     def statistics(self) -> dict[str, int]:
         """Return the number of writes, whether the disk fails, and the unmerged directories."""
@@ -134,7 +143,7 @@ class DiskWriter:
         self._waiting += 1
         try:
             while self._synced < wanted:
-                if self.reason is not None:
+                if self.reason is not None and self._health.is_blocked:
                     raise Unavailable(
                         f"the change was applied, but not on disk: {self.reason.text}",
                         field="durable",
@@ -166,7 +175,6 @@ class DiskWriter:
                 task_status.started()
         finally:
             await self._write_the_rest()
-            self._sign()
             self._is_over = True
             self._tried.set()
             self.close()
@@ -178,6 +186,9 @@ class DiskWriter:
                 limit.deadline = trio.current_time() + _LAST_WRITE
                 if not await self._write(batch):
                     break
+            else:
+                if not self._health.is_blocked:
+                    self._health.mark_current()
             limit.deadline = trio.current_time() + _LAST_WRITE
             await self.worker.do(self._end_here)
         if limit.cancelled_caught:
@@ -213,7 +224,7 @@ class DiskWriter:
             if self.journal.has_just_joined:
                 await self._finish_join()
             await self._write_own()
-            if self.reason is None:
+            if not self._health.has_own_write_failed:
                 backoff.reset()
             else:
                 await trio.sleep(backoff.next_delay())
@@ -221,7 +232,8 @@ class DiskWriter:
 
     async def _finish_join(self) -> None:
         read = partial(read_set_aside, self._directory, self._gossip.mesh_ids, self._wall())
-        set_aside = await self.worker.do(read)
+        with self._health.watching():
+            set_aside = await self.worker.do(read)
         place = self.journal.finish_join(set_aside, trio.current_time())
         if place is not None:
             self._changed()  # the instances must be back before their checks
@@ -236,8 +248,26 @@ class DiskWriter:
         while True:
             await trio.sleep_until(self.journal.periodic_at)
             await self._write_all(self.journal.periodic_batches(trio.current_time()))
+            if self._file is not None and self._file.is_gone:
+                self._wanted.set()  # only a write reports that, and an idle peer has none
+            await self._recover()
             if self._gossip.joined:
                 await self._flush_if_requested()
+
+    async def _recover(self) -> None:
+        """Return when the disk has all that it has missed; `_keep_own` retries the own part."""
+        backoff, health = Backoff(_RETRY_FIRST, _RETRY_LAST), self._health
+        while health.reason is not None:
+            if health.is_blocked:
+                await trio.sleep(_RETRY_FIRST)
+                continue
+            # With a sync at the end: the system's cache takes writes even if the disk hangs.
+            missed = self.journal.view_batches(trio.current_time())
+            is_stored = await self._write_all(chain(missed, [WriteBatch(synced=True)]))
+            if is_stored and not health.has_own_write_failed:
+                health.mark_current()
+            if health.reason is not None:
+                await trio.sleep(backoff.next_delay())
 
     async def _flush_if_requested(self) -> None:
         request = self._directory / FLUSH_REQUEST
@@ -251,16 +281,8 @@ class DiskWriter:
     # After a crash, the last sign shows the next life when this one ended.
     async def _sign_regularly(self) -> None:
         while True:
-            self._sign()
+            self._health.tick()
             await trio.sleep(SIGN_INTERVAL)
-
-    @waiting_for_disk()
-    def _sign(self) -> None:
-        try:
-            # Without the worker, because this only changes some bytes in the system's cache.
-            self._storage.sign(self._wall())
-        except OSError as error:
-            self._doubt(error)
 
     async def _write_own(self) -> None:
         changes = self.journal.own_changes()
@@ -268,25 +290,29 @@ class DiskWriter:
         # Callers that come during this write wait for the next one.
         tried, self._tried = self._tried, trio.Event()
         try:
-            if await self._write(WriteBatch(changes, self._marked, synced=synced)):
+            is_stored = await self._write(WriteBatch(changes, self._marked, synced=synced))
+            self._health.has_own_write_failed = not is_stored
+            if is_stored:
                 self._marked = []
                 self._synced = noted if synced else self._synced
         finally:
             tried.set()
 
-    async def _write_all(self, batches: Iterable[WriteBatch]) -> None:
+    async def _write_all(self, batches: Iterable[WriteBatch]) -> bool:
         for batch in batches:
             if not await self._write(batch):
-                return
+                return False
+        return True
 
     async def _write(self, batch: WriteBatch) -> bool:
         """Write a batch in the thread; return whether that succeeded."""
         try:
-            await self.worker.do(partial(self._write_here, batch))
+            with self._health.watching():
+                await self.worker.do(partial(self._write_here, batch))
         except (sqlite3.Error, OSError) as error:
             self._counts["disk_writes_failed"] += 1
             self.journal.requeue(batch)
-            self._doubt(error)
+            self._health.fail(error)
             return False
         except BaseException:
             # The supervisor starts the task again, which then writes them.
@@ -298,7 +324,6 @@ class DiskWriter:
                 self.unmerged.search()
                 self._has_moved = False
         self._counts["disk_writes"] += 1
-        self._doubt(None)
         return True
 
     def _write_here(self, batch: WriteBatch) -> None:
@@ -314,30 +339,11 @@ class DiskWriter:
                 set_unread_aside(self._directory)
             self._is_read = True
             self._file, _ = open_file(self._directory)
+        if self._file.is_gone:
+            raise OSError("its database was deleted or replaced, and only a restart opens another")
         # Before the records: without the latest epoch, the next life could seem to be an older one.
         self._storage.catch_up()
         self._second.write(batch, self._file.write, self._wall)
-
-    def _doubt(self, error: Exception | None) -> None:
-        before = self.reason
-        extra = {"peer": self._gossip.name}
-        if error is None:
-            self.reason = None
-            if before is not None:
-                logger.info("this peer can write to its data directory again", extra=extra)
-        else:
-            text = f"this peer cannot write to its data directory: {error}"
-            # Keep the first error until a write succeeds, since each change wakes all watchers.
-            self.reason = before or Reason("disk", text)
-            if before is None:
-                logger.warning(
-                    "%s; until that works again, a restart would lose new changes: free some"
-                    " space, or repair the disk",
-                    text,
-                    extra=extra,
-                )
-        if self.reason != before:
-            self._changed()
 
     def _after_fork(self) -> None:
         _of_others.extend((self._file, self._second))

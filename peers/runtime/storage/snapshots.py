@@ -67,7 +67,7 @@ class Snapshot(NamedTuple):
     saved_at: float
     """In Unix seconds."""
     data_at: float | None
-    """When the peer last used the directory, in Unix seconds; None if unknown."""
+    """When the directory was last current, in Unix seconds; None if unknown."""
 
     @property
     def records(self) -> int:

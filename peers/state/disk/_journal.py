@@ -135,8 +135,10 @@ class Disk(Protocol):
     saved: SavedState
     seeds: Callable[[], Sequence[str]]
     """Returns the peer's current seeds, which are stored with its mesh."""
-    reason: Reason | None
-    """Why a restart would lose new changes; None if it would not."""
+
+    @property
+    def reason(self) -> Reason | None:
+        """Why a restart would lose new changes; None if it would not."""
 
     def attach(self, journal: "Journal") -> None:
         """Take the journal whose batches this disk must write."""
@@ -197,6 +199,8 @@ class Journal:
         """When to call `periodic_batches` next."""
         self.revision = 1
         """Grows with each change of the local part."""
+        self.has_written_view = False
+        """Whether all of `view_batches` was written at least once."""
         noops.save_with(self._note_noop)
         self._noops.restore(kept, now)
 
@@ -319,6 +323,7 @@ class Journal:
         owners = iter(self._unwritten)
         while (batch := self._take_some(owners)) is not None:
             yield batch
+        self.has_written_view = True
         yield from self.member_batches(now)
 
     def member_batches(self, now: float) -> Iterator[WriteBatch]:

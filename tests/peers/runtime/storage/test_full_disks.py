@@ -11,11 +11,12 @@ from pathlib import Path
 import pytest
 import trio
 from trio.testing import MockClock
-from virtual.whole_peers import open_town, schedule_by_seed, until
+from virtual.whole_peers import open_town, schedule_by_seed, until, wall
 
 from gossamer.peers import Peer, Unavailable
 from gossamer.peers.model import Registration
 from gossamer.peers.runtime.storage import RegistryFile, open_file
+from gossamer.peers.runtime.storage._data_directory import kept_sign
 from gossamer.peers.runtime.storage._opening import Worker
 from gossamer.peers.state.disk import WriteBatch
 from gossamer.peers.system.files import write_whole
@@ -26,6 +27,7 @@ class Disk:
 
     def __init__(self) -> None:
         self.is_full = False
+        self.is_nearly_full = False
 
     def check(self) -> None:
         if self.is_full:
@@ -39,7 +41,8 @@ def disk(monkeypatch: pytest.MonkeyPatch) -> Disk:
     write = RegistryFile.write
 
     def write_if_possible(self: RegistryFile, batch: WriteBatch) -> None:
-        if disk.is_full:
+        size = sum(len(data or b"") for part in batch.changes for _, data in part.operations)
+        if disk.is_full or (disk.is_nearly_full and size > 1000):
             raise sqlite3.OperationalError("database or disk is full")
         write(self, batch)
 
@@ -230,3 +233,82 @@ async def test_a_stop_waits_for_all_writes_to_a_slow_disk(
         restarted = await town.start(2, data_dir=tmp_path)
         assert restarted.kv.keys() == ["mine", "theirs"]
     assert "gave up" not in caplog.text
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_a_disk_fails_and_ages_until_it_has_all_that_it_missed(
+    autojump_clock, tmp_path, disk, restarts
+):
+    async with open_town() as town:
+        other, peer = await town.start(1), await town.start(2, data_dir=tmp_path)
+        await trio.sleep(70)
+        disk.is_nearly_full = True
+        other.kv.put("large", bytes(2000))
+        await until(lambda: _has_disk_reason(peer), 70, 0.5)
+        failed_at = wall()
+        for number in range(5):
+            peer.kv.put("small", str(number))
+            await peer.secure(durable=True)
+            assert _has_disk_reason(peer)
+            await trio.sleep(10)
+        if restarts:
+            await peer.leave()
+            peer = await town.start(2, data_dir=tmp_path)
+            await until(lambda: _has_disk_reason(peer), 70, 0.5)
+        assert failed_at - 2 < kept_sign(tmp_path) <= failed_at
+
+        disk.is_nearly_full = False
+        await until(lambda: not _has_disk_reason(peer), 31, 0.5)
+        assert kept_sign(tmp_path) > wall() - 2
+        file, kept = open_file(tmp_path)
+        file.close()
+        assert any(record.endswith("large") for record in kept.parts["p1"].records)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seconds", [1, 65])
+async def test_a_disk_that_hangs_fails_and_a_slow_one_does_not(
+    autojump_clock, tmp_path, monkeypatch, caplog, seconds
+):
+    do = Worker.do
+
+    async def do_slowly(worker, work):
+        await trio.sleep(seconds)
+        return await do(worker, work)
+
+    async with open_town() as town:
+        peer = await town.start(1, data_dir=tmp_path)
+        await trio.sleep(5)
+        began = wall()
+        with monkeypatch.context() as patch:
+            patch.setattr(Worker, "do", do_slowly)
+            for number in range(60):
+                peer.kv.put("key", str(number))
+                await trio.sleep(0.5)
+            if seconds == 1:
+                await peer.secure(durable=True)
+                assert "cannot write" not in caplog.text
+                assert kept_sign(tmp_path) > wall() - 3
+            else:
+                with pytest.raises(Unavailable, match=r"not on disk.*has not responded"):
+                    await peer.secure(durable=True)
+                assert began - 2 < kept_sign(tmp_path) < began + 2
+        await until(lambda: not _has_disk_reason(peer), 45, 0.5)
+        await peer.secure(durable=True)
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+async def test_a_deleted_directory_is_a_failing_disk(autojump_clock, tmp_path, is_replaced):
+    directory = tmp_path / "data"
+    async with open_town() as town:
+        peer = await town.start(1, data_dir=directory)
+        await trio.sleep(5)
+        shutil.copytree(directory, tmp_path / "copy")
+        shutil.rmtree(directory)
+        if is_replaced:
+            (tmp_path / "copy").rename(directory)
+        await until(lambda: _has_disk_reason(peer), 3, 0.5)
+        peer.kv.put("key", "1")
+        with pytest.raises(Unavailable, match=r"not on disk.*deleted or replaced"):
+            await peer.secure(durable=True)

@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-LAST_RELEASE = "fc73d974"
+LAST_RELEASE = "e51d5ac8"
 
 
 class Failure(Exception):

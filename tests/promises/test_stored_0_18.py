@@ -5,19 +5,15 @@ which had a TTL, and `a` then replaced `flags/old`. Their files were copied whil
 after `a` gave the responses in `answers.json`.
 """
 
-import csv
-import json
 import shutil
 import sqlite3
 from contextlib import closing
 
 import pytest
-from releases.stored import assert_same_keys, open_recorded_peers, unpack
+from releases.stored import assert_same_keys, assert_same_measures, open_recorded_peers, unpack
 from virtual.backups import merge
 from virtual.scripted_core import ms
 from virtual.store_bench import StoreBench
-
-from gossamer.simulations.sweep import make_plan, tabulate
 
 pytestmark = pytest.mark.long
 
@@ -67,11 +63,4 @@ def test_a_stored_marker_hides_its_group_until_the_last_write(
 
 
 def test_a_stored_run_gives_the_measures_of_its_csv(recorded, tmp_path):
-    stored = json.loads((tmp_path / "sweep/runs.jsonl").read_text().splitlines()[1])
-    [columns] = csv.DictReader((tmp_path / "sweep/runs.csv").read_text().splitlines())
-    plan = make_plan(str(tmp_path / "cut.toml"), {}, seeds=1)
-
-    [row] = tabulate(plan, {plan.runs[0].fingerprint: stored["result"]}).rows
-
-    assert 100 * row.measures["slow_calls"].mean == pytest.approx(float(columns["slow_calls_pct"]))
-    assert row.measures["false_deaths"].mean == float(columns["false_deaths"])
+    assert_same_measures(tmp_path / "sweep", tmp_path / "cut.toml")

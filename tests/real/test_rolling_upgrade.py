@@ -18,6 +18,7 @@ from gossamer import __version__
 pytestmark = [pytest.mark.processes, pytest.mark.long]
 
 _RELEASES = {
+    "e51d5ac8": "0.19.0",
     "fc73d974": "0.18.0",
     "04f9cde6": "0.17.0",
     "c275ffa4": "0.16.0",

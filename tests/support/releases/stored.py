@@ -1,14 +1,17 @@
 """Opens the files that a release has written; `tests/promises/stored` has an archive of each."""
 
+import csv
 import json
 import tarfile
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import cache
 from pathlib import Path
 
+import pytest
 import trio
 
 from gossamer import PeerConfig, open_peer
+from gossamer.simulations.sweep import make_plan, tabulate
 from gossamer.testing import memory_mesh
 from releases.versions import extract
 
@@ -51,3 +54,15 @@ def assert_preserved(values, recorded, ignored=()):
 def assert_same_keys(peer, recorded):
     items = recorded["answers"]["/v1/kv?recurse=true"]["items"]
     assert_preserved([item.to_json() for item in peer.kv.items()], items)
+
+
+def assert_same_measures(sweep, scenario):
+    """Compute the table of a stored sweep with one run, and compare it with the stored CSV."""
+    stored = json.loads((sweep / "runs.jsonl").read_text().splitlines()[1])
+    [columns] = csv.DictReader((sweep / "runs.csv").read_text().splitlines())
+    plan = make_plan(str(scenario), {}, seeds=1)
+
+    [row] = tabulate(plan, {plan.runs[0].fingerprint: stored["result"]}).rows
+
+    assert 100 * row.measures["slow_calls"].mean == pytest.approx(float(columns["slow_calls_pct"]))
+    assert row.measures["false_deaths"].mean == float(columns["false_deaths"])

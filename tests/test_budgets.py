@@ -1,15 +1,12 @@
 """Ceilings for what makes the code hard to inherit. They may only fall.
 
 When a test fails, simplify what you added. When you get below a ceiling, lower it.
+They take seconds, but lack the mark `long`, so that `make test` checks them before each commit.
 """
 
 import ast
 from functools import cache
 from pathlib import Path
-
-import pytest
-
-pytestmark = pytest.mark.long
 
 _ROOT = Path(__file__).parents[1]
 

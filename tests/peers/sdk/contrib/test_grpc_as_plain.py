@@ -267,9 +267,9 @@ async def a_write_to_a_server_that_has_stopped(world):
     await asyncio.to_thread(world.server.stop)
     world.open()
     call = world.start_writing()
-    with pytest.raises((aio.AioRpcError, asyncio.InvalidStateError)):
+    with pytest.raises(aio.AioRpcError) as raised:
         await call.write("x")
-    assert await call.code() is StatusCode.UNAVAILABLE
+    assert raised.value.code() is await call.code() is StatusCode.UNAVAILABLE
 
 
 @program(["aio"], UPLOADS)
@@ -281,8 +281,9 @@ async def a_write_after_a_cancelled_one(world):
         for _ in range(100):
             await asyncio.wait_for(call.write("x" * 1_000_000), 0.05)
     assert call.cancelled()
-    with pytest.raises(asyncio.InvalidStateError):
+    with pytest.raises(asyncio.InvalidStateError) as raised:
         await call.write("y")
+    assert not isinstance(raised.value, grpc.RpcError)
 
 
 @program(["aio"], DOWNLOADS)
@@ -607,6 +608,32 @@ def test_async_calls_differ_as_intercepted_ones_do(run):
         assert await call.code() is StatusCode.UNAVAILABLE
 
     run(program, "aio", "stream_stream")
+
+
+@pytest.mark.parametrize("kind", UPLOADS)
+@pytest.mark.parametrize("code", ["UNAVAILABLE", "DEADLINE_EXCEEDED", "NOT_FOUND", "CANCELLED"])
+def test_a_failed_write_has_the_status_and_both_classes_of_a_plain_one(run, kind, code):
+    async def program(world):
+        if code == "UNAVAILABLE":
+            world.open()
+            call = world.start_writing()
+        elif code == "DEADLINE_EXCEEDED":
+            world.open()
+            call = world.start_expiring(0.01, wait_for_ready=True)
+        else:
+            world.connect()
+            call = world.start_writing()
+            await call.write(f"fail {code}")
+            await call.code()
+        for _ in range(2):
+            with pytest.raises(aio.AioRpcError) as raised:
+                await call.write("x")
+            error = raised.value
+            assert isinstance(error, asyncio.InvalidStateError)
+            assert (error.code().name, error.details()) == (code, await call.details())
+            assert error.trailing_metadata() == await call.trailing_metadata()
+
+    run(program, "aio", kind)
 
 
 @pytest.mark.parametrize("kind", UPLOADS)

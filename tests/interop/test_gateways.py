@@ -2,7 +2,7 @@
 
 import subprocess
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import get_args
 
@@ -112,16 +112,36 @@ def test_instances_of_weight_0_serve_when_there_are_no_others(site: Site, kind: 
     eventually(load.works, LIMIT, pause=0.1, what=f"an answer of {kind}")
 
 
-@only_all
-@pytest.mark.parametrize(("kind", "status"), [("nginx-resolve", 200), ("haproxy-dns", 503)])
-def test_a_marked_instance_while_the_best_group_is_dead_unnoticed(site, kind, status):
-    """nginx falls back to the next priority, although its weight is 0. HAProxy has no such rule."""
-    site.peers[1].ask("PUT", f"/v1/services/orders/instances/{ONE}/failing", {"expires": 600})
+@pytest.mark.parametrize(
+    ("kind", "service"),
+    [
+        ("haproxy-dns", "orders"),
+        ("haproxy-edge", "orders"),
+        pytest.param("haproxy-edge", "payments", marks=only_all),
+        pytest.param("nginx-resolve", "orders", marks=only_all),
+    ],
+)
+def test_a_marked_instance_serves_while_the_best_group_is_dead_unnoticed(site, kind, service):
+    if find_program(kind) is None:
+        pytest.skip(f"needs {PROGRAMS[kind]}")
+    for each in (ONE, TWO):
+        site.peers[1].register(service, each, address=each, port=site.instance_port)
+    site.peers[1].ask("PUT", f"/v1/services/{service}/instances/{ONE}/failing", {"expires": 600})
+    site.edits = {"gt 100 ": "gt 100000 "}  # the rate limit of edge.cfg
     site.open_gateway(kind)
-    load = Load(site.port)
-    eventually(lambda: load.works() and {load.ask() for _ in range(8)} == {TWO}, LIMIT, pause=0.1)
-    site.kill(TWO)
-    assert httpx.get(f"http://127.0.0.1:{site.port}", timeout=LIMIT).status_code == status
+
+    with httpx.Client(auth=("shop", "secret"), timeout=LIMIT) as client:
+
+        def responders():
+            with suppress(httpx.ConnectError):
+                url = f"http://127.0.0.1:{site.port}/{service}/1"
+                return {client.get(url).text for _ in range(8)}
+
+        eventually(lambda: responders() == {TWO}, LIMIT, pause=0.1)
+        site.kill(TWO)
+        assert responders() == {ONE}
+        site.start(TWO)
+        eventually(lambda: responders() == {TWO}, LIMIT, pause=0.1)
 
 
 @pytest.mark.skipif(unavailable() is not None, reason=str(unavailable()))

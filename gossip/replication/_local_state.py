@@ -87,7 +87,8 @@ class LocalState(Component):
         self._has_predecessor = False
         self._is_bulk = False
         self._announced_at = float("-inf")
-        self._announcing = False
+        self.held_until: float | None = None
+        """When the collected changes will be announced; None if no announcement is pending."""
         self._is_between_meshes = False
         self.spare: Spare = lambda _room, _now: None
         self.reason: Reason | None = None
@@ -217,19 +218,19 @@ class LocalState(Component):
         self._want_announcement(now)
 
     def _want_announcement(self, now: float, *, hold: bool = False) -> None:
-        if self._announcing:
+        if self.held_until is not None:
             return
         gather = self._config.gather
         when = now + gather if hold else max(now, self._announced_at + gather)
         if when <= now:
             self._announce(now)
         else:
-            self._announcing = True
+            self.held_until = when
             self._timers.at(when, self._announce)
 
     def _announce(self, now: float) -> None:
         """Announce all new changes, in as many rumors as needed."""
-        self._announcing = False
+        self.held_until = None
         if self._table.living < 2 or self._me.aside:
             return  # no member would accept it; `introduce` does this later
         self._announced_at = now

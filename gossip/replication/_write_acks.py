@@ -8,6 +8,7 @@ To know whether a change would survive this peer, a caller asks for a number of 
 """
 
 from dataclasses import dataclass, field
+from functools import partial
 
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.dissemination import Broadcaster
@@ -51,15 +52,24 @@ class WriteAcks(Component):
         """Return how many write acks are incomplete."""
         return len(self._open)
 
-    def ask(self, version: int, wanted: int, now: float) -> WriteAck:
-        """Return a write ack that fills as members answer; set `cancelled` to stop asking."""
+    def ask(
+        self, version: int, wanted: int, now: float, held_until: float | None = None
+    ) -> WriteAck:
+        """Return a write ack that fills as members answer; set `cancelled` to stop asking.
+
+        If the version's announcement is `held_until` some time, so is the first request: members
+        that lack a version do not respond.
+        """
         write_ack = WriteAck(version, wanted)
         self._sequence = (self._sequence + 1) & 0xFFFFFFFF
         forgotten = self._open.keep(self._sequence, write_ack)
         if forgotten is not None:
             forgotten[1].cancelled = True
             self._counters.add("receipts_given_up")
-        self._repeat(self._sequence, write_ack, now)
+        if held_until is None:
+            self._repeat(self._sequence, write_ack, now)
+        else:
+            self._timers.at(held_until, partial(self._repeat, self._sequence, write_ack))
         return write_ack
 
     def on_request(self, message: ReceiptRequest, source: str, epoch: int) -> ReceiptReply | None:
@@ -91,8 +101,4 @@ class WriteAcks(Component):
         for name in names[:count]:
             row = self._table.rows[name]
             self._broadcaster.send(row.address, row.epoch, [ReceiptRequest(sequence, version)])
-
-        def repeat(when: float) -> None:
-            self._repeat(sequence, write_ack, when)
-
-        self._timers.at(now + _REPEAT, repeat)
+        self._timers.at(now + _REPEAT, partial(self._repeat, sequence, write_ack))

@@ -1,5 +1,6 @@
 """Receipts: the proof that other members store a published record."""
 
+import pytest
 from virtual.cores import EPOCH, Bench, Link, about, delta, gossip
 
 from gossamer.gossip import Status
@@ -37,6 +38,18 @@ def test_a_receipt_fills_as_members_answer() -> None:
     assert len(receipt.holders) == 2
     bench.run(1)
     assert not bench.sent(ReceiptRequest)
+
+
+@pytest.mark.parametrize("delay", [0.0, 0.006], ids=["at once", "while the timer is overdue"])
+def test_members_are_asked_when_a_held_change_is_announced(delay) -> None:
+    bench = _bench()
+    for value in b"first", b"held":
+        bench.core.publish("k", value, bench.now)
+    bench.core.confirm(2, bench.now + delay)
+    bench.run(0.01)
+    asked = bench.sent(ReceiptRequest)
+    assert len(asked) == 3
+    assert all(b"held" in b"".join(item.packet.updates) for item in asked)
 
 
 def test_the_silent_are_asked_again() -> None:

@@ -7,9 +7,13 @@ It then waits for the one before it; if that does not arrive soon, this peer fet
 An owner announces a large change by its head, which has only the new version.
 A peer passes on a head only after it has fetched the change, so that it can serve the change to
 others.
+
+An exchange can bring a change before its rumor does. The peer still forwards that rumor, since its
+children in the tree lack the change.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from math import inf
 
 from gossamer.gossip.context import Component, Context, Outcome
 from gossamer.gossip.dissemination import REGISTRY, Broadcaster
@@ -35,6 +39,8 @@ _TOMBSTONE_LIMIT = 20_000
 # In seconds: how long to ignore a part after there was no room for it.
 _IGNORED_WHEN_FULL = 30.0
 _DECLINED_LIMIT = 1024
+# In seconds: how far an exchange can be ahead of a tree. Older rumors must not circulate.
+_EXCHANGE_LEAD = 1.0
 
 
 class AbsentOwners(dict[str, int]):
@@ -72,6 +78,8 @@ class Replicas(Component):
         self._heads = BoundedMap[str, tuple[Head, bytes]](_HEADS_LIMIT)
         # By owner: the head for which there was no room, and when.
         self._declined = BoundedMap[str, tuple[tuple[int, int], float]](_DECLINED_LIMIT)
+        # By owner: when an exchange last changed the replica.
+        self._exchanged_at = BoundedMap[str, float](_HEADS_LIMIT)
         # By owner: the dropped epoch, and when.
         self._tombstones = BoundedMap[str, tuple[int, float]](_TOMBSTONE_LIMIT)
         self.departures = Departures(context)
@@ -102,7 +110,16 @@ class Replicas(Component):
         if outcome is Outcome.CHANGED:
             self._forward(delta, payload, source, now, in_digest=True)
             self._resume(delta.owner, now)
+        elif self._came_by_exchange(delta, now):
+            self._forward(delta, payload, source, now, in_digest=True)
         return outcome
+
+    def _came_by_exchange(self, update: Delta | Head, now: float) -> bool:
+        """Whether the replica has a rumor's change, and a recent exchange may have brought it."""
+        part = self._store.get(update.owner)
+        if part is None or part.epoch != update.epoch or part.head < update.head:
+            return False
+        return now < self._exchanged_at.get(update.owner, -inf) + _EXCHANGE_LEAD
 
     def _forward(
         self, delta: Delta, payload: bytes, source: str, now: float, *, in_digest: bool
@@ -126,6 +143,9 @@ class Replicas(Component):
             if not self._unannounced.has_to_wait(head.owner, head.head, source, now):
                 self._signals.part_known(head.owner, head.head, source, now)
                 self._signals.part_wanted(head.owner, source, now)
+        elif self._came_by_exchange(head, now) and head.head == self.known_head(head.owner):
+            # Only the latest head, since it replaces any other in the queue.
+            self._broadcast(("head", head.owner), payload, head.owner, source, now)
         return Outcome.UNCHANGED
 
     def merge_delta(self, delta: Delta, now: float) -> bool:
@@ -388,6 +408,7 @@ class Replicas(Component):
 
     def _caught_up(self, owner: str, now: float) -> None:
         """After a change was fetched, pass on its head, and merge the deltas that waited for it."""
+        self._exchanged_at.keep(owner, now)
         announced = self._heads.get(owner)
         if announced is not None and not self._store.lacks(owner, *announced[0].head):
             del self._heads[owner]

@@ -22,5 +22,15 @@ def test_changes_need_only_the_hops_of_their_trees(writers, latency, seed):
     stream.write_for(1)
     delays = [stream.reached_all_at(owner, version) - at for owner, version, at in changes]
     assert median(delays) <= HOPS * (latency + PAUSE)
-    # A sync can overtake a change; the peer that merged it so does not forward it.
-    assert stream.totals().fetches <= 3
+    assert stream.totals().fetches == 0
+
+
+@pytest.mark.parametrize("seed", sampled(range(5), in_ci=[4]))
+def test_syncs_delay_no_change_of_a_steady_writer(seed):
+    """The limit is that of Maelstrom's broadcast challenge 3d."""
+    stream = Stream(Scenario(25, 1, 50, latency=0.1), seed)
+    stream.mesh.run_for(10)
+    changes = stream.write_for(10)
+    stream.write_for(1)
+    assert any(peer.gossip.statistics()["exchanges_repair"] for peer in stream.mesh)
+    assert max(stream.reached_all_at(owner, version) - at for owner, version, at in changes) < 0.6

@@ -117,6 +117,18 @@ def test_a_replica_is_a_state_of_its_owner_and_events_describe_each_change(seed)
         assert peer.replicas.known_head("x") == head
 
 
+@pytest.mark.parametrize("way", ["delta", "snapshot"])
+@pytest.mark.parametrize(("delay", "is_passed_on"), [(0.9, True), (1.1, False)])
+def test_a_rumor_is_passed_on_if_an_exchange_has_just_brought_its_change(way, delay, is_passed_on):
+    peer = Holder()
+    peer.offer(way, 3)
+    peer.run(delay)
+    current = [_step(1), _step(2), encode_head("x", EPOCH, 3)]
+    outdated = [_step(0, EPOCH - 1), encode_head("x", EPOCH, 2)]
+    assert {peer.hear(payload) for payload in current + outdated} == {UNCHANGED}
+    assert peer.rumors() == [Rumor(payload, "x", "teller") for payload in current if is_passed_on]
+
+
 def test_a_new_delta_is_passed_on_as_it_came_even_if_it_has_to_wait():
     peer = Holder()
     first = encode_delta("x", EPOCH, 0, [("00", b"ab")], *DIRECT)

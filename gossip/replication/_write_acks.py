@@ -5,6 +5,9 @@ and stays if too few confirm it.
 
 Rumors are not acknowledged.
 To know whether a change would survive this peer, a caller asks for a number of confirmations.
+
+Callers that wait for the same announcement share their requests. With requests of their own, a few
+concurrent writers would exceed the members' `sender_datagrams`.
 """
 
 from dataclasses import dataclass, field
@@ -13,11 +16,12 @@ from functools import partial
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import ReceiptReply, ReceiptRequest
-from gossamer.gossip.util import BoundedMap
+from gossamer.gossip.util import BoundedMap, slotted
 
 # In seconds: by then a rumor has reached most members. Questions are repeated at this interval.
 _REPEAT = 0.05
 _OPEN_LIMIT = 1024
+_RECENT_LIMIT = 16
 # Members to ask at the same time, so that waiting for all members of a large mesh does not flood
 # it.
 _ASKED_LIMIT = 64
@@ -38,6 +42,15 @@ class WriteAck:
         return len(self.holders) >= self.wanted
 
 
+@slotted
+class _SharedRequest:
+    """Write acks that the same replies fill."""
+
+    write_acks: dict[int, WriteAck] = field(default_factory=dict)
+    """By sequence number; the last one has the latest version."""
+    holders: dict[str, None] = field(default_factory=dict)
+
+
 class WriteAcks(Component):
     """Asks members for a version of this peer's part until enough of them have confirmed."""
 
@@ -46,10 +59,12 @@ class WriteAcks(Component):
         self._store = context.store
         self._broadcaster = broadcaster
         self._open = BoundedMap[int, WriteAck](_OPEN_LIMIT)
+        # By what their callers wait for.
+        self._recent = BoundedMap[object, _SharedRequest](_RECENT_LIMIT)
         self._sequence = 0
 
     def __len__(self) -> int:
-        """Return how many write acks are incomplete."""
+        """Return how many write acks are open."""
         return len(self._open)
 
     def ask(
@@ -60,16 +75,27 @@ class WriteAcks(Component):
         If the version's announcement is `held_until` some time, so is the first request: members
         that lack a version do not respond.
         """
-        write_ack = WriteAck(version, wanted)
+        announcement = (self._me.epoch, version) if held_until is None else held_until
+        request = self._recent.get((announcement, wanted))
+        # A caller gets no reply that is older than its call.
+        if request is not None and request.write_acks and not request.holders:
+            return self._add(request, version, wanted)
+        request = _SharedRequest()
+        self._recent.keep((announcement, wanted), request)
+        write_ack = self._add(request, version, wanted)
+        if held_until is None:
+            self._repeat(request, now)
+        else:
+            self._timers.at(held_until, partial(self._repeat, request))
+        return write_ack
+
+    def _add(self, request: _SharedRequest, version: int, wanted: int) -> WriteAck:
         self._sequence = (self._sequence + 1) & 0xFFFFFFFF
+        write_ack = request.write_acks[self._sequence] = WriteAck(version, wanted, request.holders)
         forgotten = self._open.keep(self._sequence, write_ack)
         if forgotten is not None:
             forgotten[1].cancelled = True
             self._counters.add("receipts_given_up")
-        if held_until is None:
-            self._repeat(self._sequence, write_ack, now)
-        else:
-            self._timers.at(held_until, partial(self._repeat, self._sequence, write_ack))
         return write_ack
 
     def on_request(self, message: ReceiptRequest, source: str, epoch: int) -> ReceiptReply | None:
@@ -82,15 +108,19 @@ class WriteAcks(Component):
     def on_reply(self, sequence: int, source: str) -> None:
         """Note that `source` has the version."""
         write_ack = self._open.get(sequence)
-        if write_ack is not None and source in self._table.rows:
+        if write_ack is not None and not write_ack.complete and source in self._table.rows:
             write_ack.holders[source] = None
             if write_ack.complete:
                 del self._open[sequence]
 
-    def _repeat(self, sequence: int, write_ack: WriteAck, now: float) -> None:
-        if write_ack.complete or write_ack.cancelled:
-            self._open.pop(sequence, None)
+    def _repeat(self, request: _SharedRequest, now: float) -> None:
+        for sequence, write_ack in list(request.write_acks.items()):
+            if write_ack.complete or write_ack.cancelled:
+                del request.write_acks[sequence]
+                self._open.pop(sequence, None)
+        if not request.write_acks:
             return
+        sequence, write_ack = next(reversed(request.write_acks.items()))
         ring, holders = self._table.ring, write_ack.holders
         count = min(write_ack.wanted - len(holders) + 1, _ASKED_LIMIT)
         # Enough are drawn even if this peer and all holders are among them.
@@ -101,4 +131,4 @@ class WriteAcks(Component):
         for name in names[:count]:
             row = self._table.rows[name]
             self._broadcaster.send(row.address, row.epoch, [ReceiptRequest(sequence, version)])
-        self._timers.at(now + _REPEAT, partial(self._repeat, sequence, write_ack))
+        self._timers.at(now + _REPEAT, partial(self._repeat, request))

@@ -4,17 +4,17 @@ from random import Random
 
 import pytest
 
-from gossamer.simulations import ConstantLatency, Mesh
+from gossamer.simulations import ConstantLatency, Loss, Mesh
 
 # In seconds.
 LATENCY = 0.0005
 STEP = 0.0005
 
 
-def _time_to_confirm(mesh, writer):
-    write_ack = writer.gossip.confirm(2, mesh.now)
+def _time_to_confirm(mesh, writer, callers=1):
+    write_acks = [writer.gossip.confirm(2, mesh.now) for _ in range(callers)]
     writer.drain()
-    return mesh.run_until(lambda: write_ack.complete, 1, STEP)
+    return mesh.run_until(lambda: all(each.complete for each in write_acks), 1, STEP)
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -26,3 +26,40 @@ def test_no_write_among_three_peers_waits_for_a_repeated_request(seed):
             writer.publish(f"k{key}", rng.randbytes(70))
         assert _time_to_confirm(mesh, writer) <= writer.config.gather + 2 * (LATENCY + STEP)
         mesh.run_for(rng.choice([0, 0, 0.002, 0.02]))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("writers", [4, 16])
+@pytest.mark.parametrize("disk_time", [0, 0.006], ids=["in memory", "durable"])
+def test_concurrent_writers_stay_within_the_rate_limit_of_members(writers, disk_time):
+    mesh = Mesh(1, latency=ConstantLatency(LATENCY))
+    writer, *_ = mesh.settle(3)
+    until = mesh.now + 1.5
+    while mesh.now < until:
+        for key in range(writers):
+            writer.publish(f"k{key}", str(mesh.now).encode())
+        mesh.run_for(disk_time)
+        assert _time_to_confirm(mesh, writer, writers) < 0.01
+    assert not any(peer.gossip.statistics().get("refused_rate") for peer in mesh)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(5))
+def test_each_holder_has_the_version_whichever_callers_give_up(seed):
+    mesh, rng = Mesh(seed), Random(seed)
+    writer, *_ = mesh.settle(8)
+    mesh.fabric.add(Loss(0.2))
+    write_acks = []
+    for _ in range(100):
+        if not write_acks or rng.random() < 0.7:
+            writer.publish("k", rng.randbytes(rng.choice([8, 500])))
+        write_acks.append(writer.gossip.confirm(rng.randint(1, 2), mesh.now))
+        writer.drain()
+        if rng.random() < 0.3:
+            rng.choice(write_acks[-3:]).cancelled = True
+        mesh.run_for(rng.choice([0, 0, 0.001, 0.02]))
+        for write_ack in (each for each in write_acks if not each.cancelled):
+            versions = [mesh[name].gossip.parts[writer.name].version for name in write_ack.holders]
+            assert len(versions) <= write_ack.wanted
+            assert all(version >= write_ack.version for version in versions)
+    mesh.run_until(lambda: all(each.complete or each.cancelled for each in write_acks), 10)

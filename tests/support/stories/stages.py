@@ -5,16 +5,28 @@ The docstring of a step is its pattern. A row of a transcript has one or more, s
 
 import inspect
 import re
+import shutil
+from collections import defaultdict
+from math import inf
 
 import trio
+from virtual.checked_servers import PORT as SERVER_PORT, QueueingServer
 from virtual.store_bench import StoreBench
 from virtual.whole_peers import PORT, status, until, vanish
 
 from gossamer import GossamerError
 from gossamer.peers import Registration
+from gossamer.peers.model import Drain, Selector
 
-_SERVICE = "orders"
+SERVICE = "orders"
 _STEP_SECONDS = 1
+# The status of a server's responses, and the seconds that they take.
+_SERVER_STATES = {
+    "healthy": (200, 0.0),
+    "slow": (200, 3.0),
+    "frozen": (200, inf),
+    "broken": (500, 0.0),
+}
 
 
 def _marks(result):
@@ -25,7 +37,7 @@ def _marks(result):
 
 def _instances(describe):
     def show(peer):
-        result = peer.lookup(_SERVICE, all=True)
+        result = peer.lookup(SERVICE, all=True)
         texts = [describe(each) + ("" if each.verified else " (unverified)") for each in result]
         return (", ".join(sorted(texts)) or "nothing") + _marks(result)
 
@@ -43,6 +55,7 @@ def _member_c(peer):
 
 VIEWS = {
     "INSTANCES": _instances(lambda instance: instance.id),
+    "STATUSES": _instances(lambda instance: f"{instance.id} {instance.status}"),
     "ADDRESS OF o1": _instances(lambda instance: instance.address),
     "OWNER OF o1": _instances(lambda instance: f"owner {instance.owner}"),
     "KEYS": lambda peer: _values(peer.kv.items()) + _marks(peer.kv),
@@ -58,6 +71,10 @@ def _pairs(text):
     return dict(pair.split("=") for pair in text.split(", "))
 
 
+def _ip(host):
+    return f"10.0.0.{ord(host) - ord('a') + 1}"
+
+
 class _Stage:
     async def _take(self, step):
         for name, method in inspect.getmembers(self, inspect.iscoroutinefunction):
@@ -67,17 +84,30 @@ class _Stage:
 
 
 class MeshStage(_Stage):
-    """Whole peers with default settings, each on a host of its own."""
+    """Whole peers, each on a host of its own; a letter names the host, and its first peer."""
 
-    def __init__(self, mesh, view, directory):
+    def __init__(self, mesh, directory, nursery, view="INSTANCES"):
         self._mesh = mesh
-        self._show = VIEWS[view]
         self._directory = directory
-        self._names = []
+        self._nursery = nursery
+        self._show = VIEWS[view]
+        self._seeds = ["a"]
+        # By host: the settings that are not the defaults, and its latest peer's index in the mesh.
+        self._settings = defaultdict(dict)
+        self._indexes = {}
         self._paused = set()
+        self._servers = {}
 
     async def play(self, row):
         """Take the steps of a row; return their errors, and what the running peers show."""
+        errors = await self._take_all(row)
+        hosts_by_output = {}
+        for host, peer in self._active().items():
+            hosts_by_output.setdefault(self._show(peer), []).append(host)
+        shown = [f"{', '.join(hosts)}: {text}" for text, hosts in hosts_by_output.items()]
+        return errors + (shown or ["no peer runs"])
+
+    async def _take_all(self, row):
         errors = []
         for step in row.split("; "):
             try:
@@ -86,106 +116,182 @@ class MeshStage(_Stage):
                 errors.append(f"error: {type(error).__name__}")
             if not re.search(" pass$| until ", step):  # these steps have their own duration
                 await trio.sleep(_STEP_SECONDS)
-        names_by_output = {}
-        for peer in self._active():
-            names_by_output.setdefault(self._show(peer), []).append(peer.name)
-        shown = [f"{', '.join(names)}: {text}" for text, names in names_by_output.items()]
-        return errors + (shown or ["no peer runs"])
+        return errors
 
     def _active(self):
-        return [
-            each for each in self._mesh.peers if each.is_running and each.name not in self._paused
-        ]
+        peers = {host: self._peer(host) for host in self._indexes if host not in self._paused}
+        return {host: peer for host, peer in peers.items() if peer.is_running}
 
-    def _indexes(self, names):
-        return [self._names.index(name) for name in names.split(", ")]
+    def _peer(self, host):
+        return self._mesh.peers[self._indexes[host]]
 
-    def _peer(self, name):
-        return self._mesh.peers[self._names.index(name)]
+    def _configure(self, hosts, **settings):
+        for host in hosts.split(", "):
+            self._settings[host] |= settings
 
-    async def _start(self, name, *, has_disk=False):
-        self._names.append(name)
-        seeds = [f"10.0.0.1:{PORT}"] if len(self._names) > 1 else []
-        await self._mesh.start(
-            name=name,
-            ip=f"10.0.0.{len(self._names)}",
-            join=seeds,
-            data_dir=self._directory / name if has_disk else None,
-        )
+    async def _server(self, address):
+        if address not in self._servers:
+            self._servers[address] = QueueingServer(self._mesh, address)
+            await self._servers[address].start(self._nursery)
+        return self._servers[address]
 
-    async def step_form(self, names, with_disks):
+    # Settings, which apply from a peer's next start
+
+    async def step_disks(self, hosts):
+        r"(.+) (?:has a disk|have disks)"
+        for host in hosts.split(", "):
+            self._configure(host, data_dir=self._directory / host)
+
+    async def step_seeds(self, hosts):
+        r"(.+) (?:is the seed|are the seeds)"
+        self._seeds = hosts.split(", ")
+
+    async def step_zone(self, hosts, zone):
+        r"(.+) (?:is|are) in zone (\w+)"
+        self._configure(hosts, zone=zone)
+
+    async def step_grace(self, hosts, seconds):
+        r"(.+) (?:has|have) a restart grace of (\d+) s"
+        self._configure(hosts, restart_grace=int(seconds))
+
+    # Peers and the network
+
+    async def step_form(self, hosts, with_disks):
         r"(.+) form a mesh( with disks)?"
-        for name in names.split(", "):
-            await self._start(name, has_disk=bool(with_disks))
+        if with_disks:
+            await self.step_disks(hosts)
+        for host in hosts.split(", "):
+            await self.step_start(host)
         await self._mesh.agreed()
         await trio.sleep(10)  # the peers of a young mesh are still catching up
 
-    async def step_join(self, name):
+    async def step_start(self, host):
+        r"(\w) starts"
+        seeds = [] if self._seeds == [host] else [f"{_ip(seed)}:{PORT}" for seed in self._seeds]
+        await self._mesh.start(ip=_ip(host), join=seeds, **{"name": host, **self._settings[host]})
+        self._indexes[host] = len(self._mesh.peers) - 1
+
+    async def step_join(self, host):
         r"(\w) joins"
-        await self._start(name)
-        await self._peer(name).joined()
+        await self.step_start(host)
+        await self._peer(host).joined()
 
     async def step_wait(self, number, unit):
         r"(\d+) (s|min) pass"
         await trio.sleep(_seconds(number, unit))
 
-    async def step_cut(self, names):
+    async def step_cut(self, hosts):
         r"(.+) (?:is|are) cut off"
-        self._mesh.cut(self._indexes(names))
+        side = hosts.split(", ")
+        rest = [host for host in self._indexes if host not in side]
+        self._mesh.network.cut(map(_ip, side), map(_ip, rest))
+
+    async def step_end_cut(self):
+        r"the cut ends"
+        self._mesh.heal()
 
     async def step_heal(self):
         r"the network heals"
         self._mesh.heal()
         await self._mesh.agreed()
 
-    async def step_kill(self, names):
+    async def step_stop(self, hosts):
+        r"(.+) stops? gracefully"
+        for host in hosts.split(", "):
+            await self._peer(host).leave()
+
+    async def step_kill(self, hosts):
         r"(.+) (?:is|are) killed"
-        for index in self._indexes(names):
-            self._mesh.crash(index)
+        for host in hosts.split(", "):
+            self._mesh.crash(self._indexes[host])
 
-    async def step_power_off(self, names):
+    async def step_power_off(self, hosts):
         r"(.+) loses? power"
-        for name in names.split(", "):
-            vanish(self._mesh.network, self._peer(name))
+        for host in hosts.split(", "):
+            vanish(self._mesh.network, self._peer(host))
 
-    async def step_restart(self, names):
-        r"(.+) restarts?"
-        for index in self._indexes(names):
-            self._mesh.network.fabric.power_on(self._mesh.peers[index].address[0])
-            await self._mesh.restart(index)
+    async def step_restart(self, hosts, renamed, wiped):
+        r"(.+) restarts?(?:( under a new name)|( with an empty disk))?"
+        for host in hosts.split(", "):
+            self._mesh.network.fabric.power_on(_ip(host))
+            await self.step_kill(host)
+            await self._peer(host).left()
+            await trio.sleep(0.002)  # the new epoch is the time in milliseconds
+            if renamed:
+                self._configure(host, name=f"{host}{len(self._mesh.peers)}")
+            if renamed or wiped:
+                shutil.rmtree(self._directory / host, ignore_errors=True)
+            await self.step_start(host)
 
-    async def step_pause(self, name, wanted):
+    async def step_pause(self, host, wanted):
         r"(\w) pauses until it is (suspect|dead)"
-        self._mesh.pause(self._names.index(name))
-        self._paused.add(name)
-        await until(lambda: all(status(peer, name) == wanted for peer in self._active()), 60)
+        self._mesh.pause(self._indexes[host])
+        self._paused.add(host)
+        name, others = self._peer(host).name, self._active().values()
+        await until(lambda: all(status(peer, name) == wanted for peer in others), 60)
 
-    async def step_resume(self, name):
+    async def step_resume(self, host):
         r"(\w) resumes"
-        self._mesh.resume(self._names.index(name))
-        self._paused.remove(name)
+        self._mesh.resume(self._indexes[host])
+        self._paused.remove(host)
         await self._mesh.agreed()
 
-    async def step_register(self, name, id, address, ttl, permanent):
-        r"(\w) registers o(\d)(?: at ([\d.]+))?(?:, TTL (\d+) s)?(, permanent)?"
+    # Instances and keys
+
+    async def step_register(self, name, number, address, ttl, permanent, checked):
+        r"(\w) registers o(\d)(?: at ([\d.]+))?(?:, TTL (\d+) s)?(, permanent)?(, checked)?"
+        server = await self._server(address or f"10.1.0.{number}")
         registration = Registration(
-            service=_SERVICE,
-            id=f"o{id}",
-            address=address or f"10.1.0.{id}",
-            port=80,
+            service=SERVICE,
+            id=f"o{number}",
+            address=server.ip,
+            port=SERVER_PORT,
             ttl=ttl and int(ttl),
             permanent=bool(permanent),
+            checks=[{"http": "/health"}] if checked else None,
             source="http",
         )
         self._peer(name).register_or_replace(registration)
 
+    async def step_servers(self, ids, state):
+        r"(.+) (?:is|are) (healthy|slow|frozen|broken)"
+        http_status, seconds = _SERVER_STATES[state]
+        for number in re.findall(r"\d", ids):
+            server = await self._server(f"10.1.0.{number}")
+            server.status, server.delay = http_status, lambda: seconds
+
+    async def step_edit(self, name, id):
+        r"(\w) raises the weight of (\w+)"
+        instance = self._peer(name).find(SERVICE, id)
+        self._peer(name).register_or_replace(instance.change(weight=instance.weight + 1))
+
+    async def step_drain(self, name, id):
+        r"(\w) drains (o\d)"
+        self._peer(name).set_status(SERVICE, id, "OUT_OF_SERVICE")
+
+    async def step_undrain(self, name, id):
+        r"(\w) undrains (o\d)"
+        self._peer(name).clear_status(SERVICE, id)
+
+    async def step_drain_host(self, name, undo, number):
+        r"(\w) (un)?drains the host of o(\d)"
+        kv, key = self._peer(name).kv, Selector("host", f"10.1.0.{number}").key
+        if undo:
+            kv.delete(key)
+        else:
+            kv.put(key, Drain.encode("a reboot"))
+
+    async def step_drain_peer(self, name, undo):
+        r"(\w) (un)?drains itself"
+        await self._peer(name).set_maintenance(not undo)
+
     async def step_deregister(self, name, id):
         r"(\w) deregisters (\w+)"
-        self._peer(name).deregister(_SERVICE, id)
+        self._peer(name).deregister(SERVICE, id)
 
     async def step_heartbeat(self, name):
         r"(\w) gets a heartbeat"
-        self._peer(name).heartbeat(_SERVICE, "o1")
+        self._peer(name).heartbeat(SERVICE, "o1")
 
     async def step_accept_loss(self, name):
         r"accept-loss at (\w)"
@@ -198,6 +304,10 @@ class MeshStage(_Stage):
             await kv.put(key, value, cas=kv.stamp(key))
         else:
             kv.put(key, value)
+
+    async def step_delete(self, name, key):
+        r"(\w) deletes (\w+)"
+        self._peer(name).kv.delete(key)
 
 
 class RecordStage(_Stage):

@@ -1,15 +1,14 @@
 """Reads the stories, and replays their transcripts."""
 
 import re
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-import pytest
 import trio
-import trio.testing
 from manual import manual_page
-from virtual.whole_peers import schedule_by_seed
+from virtual.whole_peers import run_seeded
 
 from gossamer.testing import memory_mesh
 from stories.stages import MeshStage, RecordStage
@@ -40,10 +39,10 @@ def replay(transcript, seed=1):
     header, *rows = transcript.splitlines()
     title, view = re.split(" {2,}", header)
     steps = [row.partition("  ")[0] for row in rows if not row.startswith(" ")]
-    with pytest.MonkeyPatch.context() as patch, TemporaryDirectory() as directory:
-        schedule_by_seed(patch, seed)
-        clock = trio.testing.MockClock(autojump_threshold=0)
-        outputs = trio.run(_play, steps, view, seed, Path(directory), clock=clock)
+    if view == RecordStage.VIEW:
+        outputs = play(steps, lambda *_: RecordStage(), seed)
+    else:
+        outputs = play(steps, partial(MeshStage, view=view), seed)
     width = max(map(len, steps)) + 3
     return "".join(
         f"{'' if number else step:{width}}{line}\n"
@@ -52,7 +51,15 @@ def replay(transcript, seed=1):
     )
 
 
-async def _play(steps, view, seed, directory):
-    async with memory_mesh(0, seed=seed) as mesh:
-        stage = RecordStage() if view == RecordStage.VIEW else MeshStage(mesh, view, directory)
-        return [await stage.play(step) for step in steps]
+def play(rows, make_stage=MeshStage, seed=1):
+    """Return the stage's output for each row."""
+    with TemporaryDirectory() as directory:
+        return run_seeded(seed, _play, rows, make_stage, seed, Path(directory))
+
+
+async def _play(rows, make_stage, seed, directory):
+    async with memory_mesh(0, seed=seed) as mesh, trio.open_nursery() as nursery:
+        stage = make_stage(mesh, directory, nursery)
+        outputs = [await stage.play(row) for row in rows]
+        nursery.cancel_scope.cancel()
+    return outputs

@@ -47,6 +47,10 @@ class QueueingServer:
         heapreplace(self._free_at, done_at)
         return done_at - now + self.delay()
 
+    def enqueue_check(self):
+        """Return the seconds until the response to a check that arrives now, and its status."""
+        return self.enqueue(0.0), self.status
+
     async def _accept(self, endpoint, nursery):
         with suppress(trio.ClosedResourceError):
             while True:
@@ -57,10 +61,10 @@ class QueueingServer:
             with suppress(trio.BrokenResourceError):
                 if not await stream.receive_some():
                     return
-                status = self.status
+                seconds, status = self.enqueue_check()
                 self.open_requests += 1
                 try:
-                    with trio.move_on_after(self.enqueue(0.0)):
+                    with trio.move_on_after(seconds):
                         await stream.receive_some()  # the client has given up
                         return
                 finally:

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 import trio
+import trio.testing
 
 from gossamer.peers import Peer
 from gossamer.simulations import MemoryNetwork
@@ -26,6 +27,13 @@ def schedule_by_seed(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     """Make trio run its tasks in an order that depends only on a seed."""
     monkeypatch.setattr("trio._core._run._ALLOW_DETERMINISTIC_SCHEDULING", True)
     monkeypatch.setattr("trio._core._run._r", random.Random(seed))
+
+
+def run_seeded(seed: int, main: Callable[..., Any], *args: Any) -> Any:
+    """Run an async function on a virtual clock; the same seed repeats the run."""
+    with pytest.MonkeyPatch.context() as patch:
+        schedule_by_seed(patch, seed)
+        return trio.run(main, *args, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
 class Town:

@@ -48,6 +48,7 @@ More tests:
   fuzz         malformed and expensive inputs for all parsers (SEED=N repeats a run)
   soak         simulated meshes with faults of all kinds (MINUTES=30, JOBS=2, SEED=N)
   explore      model checking: all orderings of a few events (see tests/README.md)
+  compare      what callers get differently than in the last release (AGAINST=COMMIT, ONLY=stories)
   embed-leaks  start and stop 1,000 peers in one process, and check for leaks
   coverage     lines and branches that the tests on a virtual clock run (TESTS=... runs some)
   mutants      change single lines, and see whether a test fails (AREAS=dns, COUNT=100, SEED=N)
@@ -282,6 +283,13 @@ explore: $(VENV)/.installed-test
 		$${STATES:+--states $$STATES} $${SAMPLE:+--sample $$SAMPLE} \
 		$${PEERS:+--peers $$PEERS} $${APART:+--apart $$APART} $${KINDS:+--kinds $$KINDS} \
 		$${ALL:+--all} $${SHORT:+--short} $${PAIRS:+--pairs} $${TRACE:+--trace "$$TRACE"} $${SAVE:+--save "$$SAVE"}
+
+# tests/README.md explains the variables.
+.PHONY: compare
+compare: $(VENV)/.installed-test
+	@$(BIN)/python -m tests.compare $${AGAINST:+--against "$$AGAINST"} $${COMMIT:+--commit "$$COMMIT"} \
+		$${ONLY:+--only $$ONLY} $${STORIES:+--stories $$STORIES} $${WORLDS:+--worlds $$WORLDS} \
+		$${SEED:+--seed $$SEED}
 
 # Nothing else may run on the machine meanwhile. It takes about 25 minutes.
 bench: $(VENV)/.installed

@@ -1,0 +1,104 @@
+"""`make compare` works; what it prints about two real commits needs judgment."""
+
+import subprocess
+import sys
+
+import pytest
+
+from .players import ROOT, PlayFailed, open_players
+from .story_differences import StoryComparison, compare_stories
+from .story_facts import facts_of
+from .world_differences import compare_worlds
+from .world_generator import World
+
+_STORY = (
+    "a has a disk",
+    "a, b, c form a mesh",
+    "b registers o1",
+    "c is cut off",
+    "a writes x=1",
+    "b restarts",
+    "a drains o1",
+)
+
+
+class Planted:
+    """Players whose results come from two functions."""
+
+    def __init__(self, before, after):
+        self.call = lambda _function, *args: [before(*args), after(*args)]
+
+
+def marked_after(*words, seeds=(1, 2, 3)):
+    """Return players of which the later one reports `loss` once a story has had all the words."""
+
+    def after(rows, seed):
+        stories = (" ".join(rows[: end + 1]) for end in range(len(rows)))
+        marks = (seed in seeds and all(word in story for word in words) for story in stories)
+        return [{"a": ["[loss]"] * is_marked} for is_marked in marks]
+
+    return Planted(lambda rows, _: [{"a": []}] * len(rows), after)
+
+
+@pytest.mark.processes
+def test_a_checkout_does_not_differ_from_itself():
+    options = ["--against", ROOT, "--stories", "1", "--worlds", "1", "--seed", "2"]
+    command = [sys.executable, "-m", "tests.compare", *options]
+    output = subprocess.check_output(command, cwd=ROOT, text=True)
+    assert "Stories 2 to 2: 1 equal\n" in output
+    assert "Worlds 2 to 2: 0 worse, 0 better\n" in output
+    rows = [line.split() for line in output.splitlines() if line.endswith("%")]
+    assert [row[2] == row[4] for row in rows] == [True, True]
+
+
+@pytest.mark.processes
+@pytest.mark.outside_ci
+def test_each_player_runs_its_own_commit():
+    """In 0.18.0, heartbeats kept a lease whose checks were gone."""
+    rows = ["a, b, c form a mesh; c registers o1, TTL 60 s, checked", "c is killed; 5 s pass"]
+    with open_players("fc73d974", ROOT) as players:
+        results = players.call(facts_of, [*rows, "a gets a heartbeat"], 1)
+        assert [facts[-1].get("call") for facts in results] == [None, ["error: NotFound"]]
+        with pytest.raises(PlayFailed, match="has no step 'a sings'"):
+            players.call(facts_of, ["a sings"], 1)
+        assert players.has_failed
+
+
+def test_a_watch_sees_what_happens_within_a_row():
+    rows = ["a, b form a mesh; a registers o1", "a drains o1; a undrains o1", "1 s pass"]
+    facts = [by_host["b"] for by_host in facts_of(rows, 1)]
+    assert facts == [["o1"], ["o1", "o1 briefly missing"], ["o1"]]
+
+
+def test_a_difference_is_shrunk_to_the_rows_that_it_needs():
+    comparison = StoryComparison(marked_after("cut off", "restarts"))
+    [rows] = comparison.differences(_STORY)
+    assert comparison.show(rows).splitlines() == [
+        "  a, b, c form a mesh",
+        "  c is cut off",
+        "  b restarts",
+        "    before: a: nothing",
+        "    after:  a: [loss]",
+    ]
+
+
+def test_a_difference_that_depends_on_timing_is_only_counted():
+    comparison = StoryComparison(marked_after("restarts", seeds=(1, 2)))
+    assert list(comparison.differences(_STORY)) == []
+    assert comparison.outcome == "equal but for timing"
+
+
+def test_equal_kinds_are_printed_once():
+    example, summary = compare_stories(marked_after("cut off"), range(0, 15, 5))
+    assert example.startswith("Kind 1, story 0:")
+    assert summary.endswith("3 different\n  kind 1: +[loss] after cut off; in 0, 5, 10")
+
+
+def test_single_worlds_and_whole_families_are_judged_apart():
+    def after(number, callers, repeat):
+        is_bad = callers == "list" and (number == 0 or (number, repeat) == (2, 0))
+        return 50 if is_bad else 5 + 3 * (World(number).family == "slow")
+
+    world, table = compare_worlds(Planted(lambda *_: 5, after), range(30))
+    assert world.startswith("World 0 (peak) is worse for calls by list: 5 -> 50 % fail")
+    assert [row.split()[0] for row in table.splitlines() if "WORSE" in row] == ["slow", "slow"]

@@ -85,6 +85,22 @@ async def partition(fleet, *, share, sees_both=True):
     await trio.sleep(_MINUTE)
 
 
+async def forgotten_join(fleet):
+    await fleet.start(join=[])
+    await trio.sleep(_PAGE_TIME)
+
+
+async def closed_from_the_start(fleet):
+    """A second zone starts behind a closed port, which opens later. Each zone has a seed."""
+    hosts = ["10.9.0.1", "10.9.0.2"]
+    seeds = [fleet.peers[0].address, f"{hosts[0]}:7940"]
+    with fleet.mesh.network.cut(fleet.hosts(slice(None)), hosts):
+        for ip in hosts:
+            await fleet.start(ip=ip, bind=f"{ip}:7940", join=seeds)
+        await trio.sleep(_PAGE_TIME)
+    await trio.sleep(2 * _MINUTE)
+
+
 async def all_die(fleet, *, with_targets=False):
     for peer in fleet.peers:
         vanish(fleet.mesh.network, peer)
@@ -268,6 +284,10 @@ SITUATIONS = {
     ),
     "a small cut": Situation(
         partial(partition, share=1 / 4, sees_both=False), warns="PeerDown", sizes=(4,)
+    ),
+    "a forgotten join": Situation(forgotten_join, "MembersDiffer", sizes=(1, 4)),
+    "zones that never met": Situation(
+        closed_from_the_start, "MembersDiffer", sizes=(3, 2), ends=True
     ),
     "all peers die": Situation(all_die, "MeshLost", sizes=(3, 12)),
     "all peers die with their targets": Situation(partial(all_die, with_targets=True), "MeshLost"),

@@ -12,7 +12,8 @@ One program calls in all three ways at once, at fixed times, with httpx and a ti
 Each way retries a failed connection at its other addresses, and no read timeout. The calls need
 40 % of the capacity, except in the peak.
 
-A cell has the failed calls among those that began in a phase, which ends 10 s after its fault.
+A cell has the failed calls among those that began in a phase. The next phase begins at least 10 s
+after its fault, when both seeds list all servers.
 The exit code is 1 if a way fails over three calls more than the fixed list in a phase.
 """
 
@@ -80,6 +81,9 @@ class Fleet:
 
     def play(self, phase: str) -> None:
         """Run one phase, and the recovery from it."""
+        # A server that the last fault has left unlisted would count as a second fault.
+        for seed in self._seeds:
+            self._await_servers(seed)
         self._phase = phase
         self._set_load(_USUAL_LOAD)
         time.sleep(1)

@@ -243,7 +243,7 @@ class Exports:
                     "info",
                     each.service,
                     f"other regions call {each.id} of {each.service} at {region_address}, from its"
-                    " metadata region_address, which 0.12.0 ignored",
+                    " metadata region_address",
                 )
             address, port = parse_address(region_address, "region_address")
             # DNS, Envoy and HAProxy need an IP address.

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from benchmarks.support.checkouts import BUILT
 
-_SERF = "github.com/hashicorp/serf/cmd/serf@v0.10.2"
+_SERF = "github.com/hashicorp/serf/cmd/serf@v0.11.0"
 KINSHIP_VERSION = "0.4.0"
 
 

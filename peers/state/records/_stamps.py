@@ -15,6 +15,8 @@ All such arithmetic is in this file. Stamps are on the wire: do not change an of
     surviving_override_stamp  the removal of the replaced records   later calls
     removal_stamp             the record                            a takeover of it
     seen_removal_stamp        a takeover, and its tie break         later calls
+    outbidding_stamp          a standby's check results             later calls
+    expired_results_stamp     earlier reports                       copies of those results
     key_copy_stamp            the copied write, and its tombstones  later calls
 
 A removal ends records with a lower stamp. The tombstone of a withdrawn record also covers records
@@ -152,6 +154,16 @@ def removal_stamp(record: int) -> int:
 def seen_removal_stamp(highest_seen: int) -> int:
     """For the removal of what this peer has seen, even if two peers took it over meanwhile."""
     return removal_stamp(tie_break_stamp(takeover_stamp(highest_seen, 0)))
+
+
+def outbidding_stamp(report: int) -> int:
+    """For the owner's check results, when a standby has published others."""
+    return min(report + 1, STAMP_LIMIT)
+
+
+def expired_results_stamp(report: int) -> int:
+    """For the expiry of check results on a disk, which says nothing new about the service."""
+    return max(report - 1, 1)
 
 
 def is_same_registration(one: int, other: int) -> bool:

@@ -71,6 +71,7 @@ from gossamer.peers.state.registry.losses import (
 )
 from gossamer.peers.state.registry.ownership import (
     AddressContests,
+    CheckOwnership,
     DefaultAddress,
     FailingMarks,
     ForwardedHeartbeats,
@@ -208,10 +209,12 @@ class RegistryObjects:
         self.remote_ops, self.reports = self.queues = remote_ops, reports
         self.heartbeats = ForwardedHeartbeats(mesh, view, config.instances)
         self.contests = AddressContests(mesh.name, view, self.own, self.tombstones)
+        self.check_ownership = CheckOwnership(mesh.name, view, self.own, tombstones)
         self.actions = InstanceActions(
             mesh, view, stamps, self.own,
             remote_ops=remote_ops, reports=reports, heartbeats=self.heartbeats,
-            tombstones=tombstones, contests=self.contests, limit=config.instances,
+            tombstones=tombstones, contests=self.contests, check_ownership=self.check_ownership,
+            limit=config.instances,
         )  # fmt: skip
         self.permanents = PermanentInstances(
             mesh, view, self.own, tombstones, config, notify=notify
@@ -229,7 +232,7 @@ class RegistryObjects:
             mesh, view, self.own,
             rivals=rivals, remote_ops=remote_ops, reports=reports, tombstones=tombstones,
             contests=self.contests, notify=report_change, quarantine=quarantine,
-            place=self.permanents.instance_changed,
+            check_ownership=self.check_ownership, place=self.permanents.instance_changed,
         )  # fmt: skip
         self.finding = InstanceFinder(mesh.name, view, rivals)
         self.recovery = InstanceRecovery(

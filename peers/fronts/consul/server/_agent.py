@@ -211,7 +211,7 @@ class Agent:
         if (check := self._of_node.find(request.parameters["id"])) is not None:
             self._of_node.report(check, status, output)
             return
-        found, name = self._ids.find_check(request.namespace, request.parameters["id"])
+        found, name = self._ids.find_reported(request.namespace, request.parameters["id"])
         self._catalog.report_check(found.service, found.id, name, status, output=output)
 
     def show_health(self, request: Request) -> Steps:

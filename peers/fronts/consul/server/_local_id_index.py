@@ -75,6 +75,13 @@ class IdIndex:
         for each in checks:
             self._checks.keep((namespace, each), place)
 
+    def keep_free_checks(self, instance: Instance) -> None:
+        """Give a restored instance the ids of its checks that no other has; it may be a standby."""
+        for state in instance.checks:
+            key = split_name(instance.service)[0], check_id(state.name, instance)
+            if key not in self._checks:
+                self._checks.keep(key, (instance.service, instance.id))
+
     def recall(self, namespace: str, id: str) -> Instance | None:
         """Return the service that has registered with an id, without a search."""
         found = self._recall(self._services, namespace, id)
@@ -164,6 +171,17 @@ class IdIndex:
             self._checks.keep((namespace, id), (found.service, found.id))
         return found, str(check_of(found, id))
 
+    def find_reported(self, namespace: str, id: str) -> tuple[Instance, str]:
+        """As `find_check`, but also for a service that has registered at another peer since."""
+        place = self._checks.get((namespace, id))
+        shown = None if place is None else self._nodes.find_instance(*place)
+        if shown is not None and shown.owner != self._nodes.own and may_change(shown):
+            mine = self._nodes.own_record(shown)
+            name = None if mine is None else check_of(mine, id)
+            if mine is not None and name is not None and _is_standby(mine, shown):
+                return mine, name
+        return self.find_check(namespace, id)
+
     def _search(
         self, namespace: str, may_fit: Callable[[Instance], bool], fits: Callable[[Instance], bool]
     ) -> list[Instance]:
@@ -191,6 +209,14 @@ class IdIndex:
             return None
         # After a change of its tags at another peer, only this peer's record has the checks.
         return found if found.owner == self._nodes.own else self._nodes.own_record(found)
+
+
+def _is_standby(mine: Instance, shown: Instance) -> bool:
+    """Whether a report for this peer's record would count for the shown one."""
+    has_same_checks = {check.name for check in mine.checks} == {
+        check.name for check in shown.checks
+    }
+    return has_same_checks and (mine.netloc, mine.foreign) == (shown.netloc, shown.foreign)
 
 
 def may_change(instance: Instance) -> bool:

@@ -103,6 +103,7 @@ class OwnServices:
             is_sent = is_from_client(each) and self._nodes.is_readable(each)
             if is_sent and unpack(each.foreign).keys().isdisjoint(("home", "node", "peer")):
                 self._exposed.keep((each.service, each.id), None)
+                self._ids.keep_free_checks(each)
             yield
 
     def is_exposed(self, service: str, id: str) -> bool:
@@ -147,7 +148,7 @@ class OwnServices:
         if ttl_checks or (address is not None and not is_shared):
             # The client reports here from now on, so this peer must become the owner. It would
             # only keep a standby if the registration were equal to that at another peer.
-            sent = sent._replace(kept={**sent.kept, "at": self._mark})
+            sent = sent._replace(kept={**sent.kept, "at": self._new_mark(sent)})
         # The new record may reach a peer before the end of its own, which must not give way.
         marked = sent._replace(kept={**sent.kept, "was": former[0].port}) if former else sent
         instance, is_new = catalog.register_or_replace(marked.registration)
@@ -170,6 +171,13 @@ class OwnServices:
                 self.deregister(catalog, present)
         report_first_statuses(catalog, instance, ttl_checks, present)
         return instance
+
+    def _new_mark(self, sent: SentService) -> int:
+        """Return this peer's mark, or a variant if a report has moved it to another owner."""
+        shown = self._nodes.find_instance(sent.fields.full_name, str(sent.fields.id))
+        if shown is None or shown.owner == self._nodes.own or is_local(shown.address):
+            return self._mark
+        return self._mark ^ 1 if unpack(shown.foreign).get("at") == self._mark else self._mark
 
     def _at_former_port(self, sent: SentService) -> list[Instance]:
         """Return the records that other peers have of a service whose port changes now."""

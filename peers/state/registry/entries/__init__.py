@@ -12,6 +12,7 @@ which they arrived, so all peers reach the same result:
 
     _entry                an instance's records and remote ops, and their owners
     _conflict_resolution  when an instance has ended, and which of its owners wins
+    _check_results        compares the check results of several owners
     _overrides            applies an override or a maintenance, and makes the instance
     _drains               applies the drains of hosts, zones and members
     _tombstones           remembers removals, for peers that restart with ended instances
@@ -19,6 +20,12 @@ which they arrived, so all peers reach the same result:
     _record_edits         returns a record with another report, override or check results
 """
 
+from ._check_results import (
+    are_equal_registrations as are_equal_registrations,
+    awaits_results as awaits_results,
+    have_same_checks as have_same_checks,
+    runs_checks as runs_checks,
+)
 from ._conflict_resolution import (
     Remembered as Remembered,
     Resolution as Resolution,

@@ -14,6 +14,7 @@ from gossamer.gossip import Member, Status, frozen, slotted
 from gossamer.peers.model import Instance, Override, is_loopback, one_name
 from gossamer.peers.state.records import InstanceKey, MemberFromDisk, Place, Record, StatusReport
 
+from ._check_results import takes_status_from
 from ._remote_op_format import RemoteOp, RemoteOpKind
 
 # An owner vouches for its part while it is alive or suspect in the life that wrote the part.
@@ -312,16 +313,14 @@ class Entry:
         wins whose name sorts last.
         Returns None if there is no record, or if no record has a valid report.
         A removal does not compete here, because a registration after it counts as a later report.
-        A permanent record takes no results of checks from other copies: their peers may have been
-        cut off from the instance.
+        `takes_status_from` says whose results of checks `of` ignores.
         """
         best: tuple[int, bool, str] | None = None
         latest: StatusReport | None = None
         for owner, record in self.records.items():
             rank = (record.report_stamp, True, owner)
             competes = record.place == place and self._has_valid_report(record)
-            if of is not None and record is not of and record.checks and of.permanent:
-                competes = competes and record.status == "OUT_OF_SERVICE"
+            competes = competes and (of is None or takes_status_from(of, record))
             if competes and (best is None or rank > best):
                 best, latest = rank, record.report
         if best is not None:

@@ -233,6 +233,10 @@ class InstanceTombstones:
             or subject in self._reports
         )
 
+    def has_report(self, subject: InstanceKey) -> bool:
+        """Whether a report that changed nothing is remembered."""
+        return subject in self._reports
+
     def is_noop_here(self, subject: InstanceKey) -> bool:
         """Whether this peer has made a no-op for an instance."""
         found = self._clears.get(subject), self._reports.get(subject)

@@ -11,6 +11,7 @@ An `OwnChange` describes what happened to an owned instance without a call; pass
     _leases            the deadlines of leases, and heartbeats that are forwarded to other owners
     _address_contests  refuses heartbeats that might renew an outdated address
     _rivals            finds other owners' records of this peer's instances
+    _check_ownership   decides whose checks count, if several peers check one service
     _shared_ids        resolves default ids that several hosts have
     _failing_marks     sets and expires the mark `failing`
     _inherited_zones   updates the zones that instances have from a peer
@@ -20,6 +21,7 @@ An `OwnChange` describes what happened to an owned instance without a call; pass
 """
 
 from ._address_contests import AddressContests as AddressContests
+from ._check_ownership import CheckOwnership as CheckOwnership
 from ._failing_marks import FailingMarks as FailingMarks
 from ._inherited_zones import with_zone_of as with_zone_of
 from ._leases import ForwardedHeartbeats as ForwardedHeartbeats

@@ -49,6 +49,7 @@ from gossamer.peers.state.registry.entries import (
 )
 from gossamer.peers.state.registry.ownership import (
     AddressContests,
+    CheckOwnership,
     Notify,
     OwnRecords,
     Rivals,
@@ -85,6 +86,7 @@ class OwnRecordReconciler:
         reports: RemoteOpQueue,
         tombstones: InstanceTombstones,
         contests: AddressContests,
+        check_ownership: CheckOwnership,
         notify: Notify,
         place: Callable[[InstanceKey, Entry | None, float], object],
         quarantine: Quarantine,
@@ -103,6 +105,7 @@ class OwnRecordReconciler:
         self._notify = notify
         self._rivals = rivals
         self._contests = contests
+        self._check_ownership = check_ownership
         # Own edits, and instances with an override, that the mesh has not confirmed yet.
         self._unconfirmed: dict[InstanceKey, None] = {}
         self._edit_expiries = Deadlines[InstanceKey]()
@@ -392,6 +395,7 @@ class OwnRecordReconciler:
         if decision != entry.decision():
             self._unconfirmed[subject] = None
         self.adopt(subject, mine, decision, report, now)
+        self._check_ownership.align_results(subject, now)
 
     def _end_outgrown(self, subject: InstanceKey, entry: Entry, now: float) -> None:
         """End the records that earlier peers would show in place of a large own one."""
@@ -434,6 +438,9 @@ class OwnRecordReconciler:
                 checker = name if theirs.checks else theirs.lives_with
                 tail = write_tail(record.tail, lives_with="" if checker == self._me else checker)
                 record = replace(record, tail=tail)
+            if mine.checks and theirs.lives_with not in {"", self._me}:
+                # The peer whose instance was edited copies it too, and its checks must still count.
+                record = replace(record, stamp=standby_stamp(record.stamp, mine.stamp))
             if record.has_same_values(mine) and record.lives_with == mine.lives_with:
                 return mine
             if not record.leased:

@@ -7,12 +7,15 @@ The steps, in their order:
    _expiry_grace.py keeps a lease that expired only elsewhere.
 2. Without a winner, _draining.py may still show a deregistered instance as out of service.
 3. _standbys.py keeps the latest values until the next owner has copied them.
-4. The latest override and status report apply, and then the owner's maintenance.
+4. An owner without check results shows those of a live standby.
+5. The latest override and status report apply, and then the owner's maintenance.
 
 The view then applies the drains of hosts (`Drains`).
 """
 
 from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
 from math import inf
 
 from gossamer.peers.model import Instance
@@ -20,6 +23,8 @@ from gossamer.peers.state.records import (
     InstanceKey,
     Record,
     Replication,
+    TailTooLarge,
+    write_tail,
 )
 from gossamer.peers.state.registry.entries import (
     Decision,
@@ -30,8 +35,11 @@ from gossamer.peers.state.registry.entries import (
     Owner,
     OwnerStatus,
     Remembered,
+    are_equal_registrations,
+    awaits_results,
     handover_of,
     show,
+    with_report,
 )
 from gossamer.peers.state.registry.lookups import LookupIndex
 
@@ -108,11 +116,28 @@ class InstanceChooser:
         report = self._tombstones.later_report(subject, entry, record, now)
         if report is None and alone is None:
             report = entry.report(record.place, record)
+        if awaits_results(record) and report == record.report:
+            record, report = self._with_standby_results(entry, record), None
         handover = handover_of(self._owners[winner.owner], record, now)
         shown = show(
             subject, winner.owner, record, report, decision, winner.verified, region, handover
         )
         return shown, min(winner.valid_until, expires_at, grace_ends)
+
+    def _with_standby_results(self, entry: Entry, record: Record) -> Record:
+        """Return a record with the results of the latest equal one at a live peer, if any."""
+        standbys = [
+            (other.stamp, name)
+            for name, other in entry.records.items()
+            if are_equal_registrations(record, other) and not awaits_results(other)
+            if self._owners[name].is_verified and not entry.has_ended(other)
+        ]
+        if standbys:
+            standby = entry.records[max(standbys)[1]]
+            with suppress(TailTooLarge):
+                tail = write_tail(record.tail, checks=standby.checks)
+                return with_report(replace(record, tail=tail), standby.report)
+        return record
 
     def has_history(self, subject: InstanceKey) -> bool:
         """Whether records that are gone may still affect an instance."""

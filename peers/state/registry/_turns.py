@@ -81,6 +81,8 @@ class Turns:
         if judged := objects.preservation.evaluate_losses():
             objects.losses.owners_changed()
         changed = objects.maintenances.changed() + view.outdated_owners()
+        if changed:
+            objects.readiness.await_second_pass(now)
         for name in (*judged, *changed, *view.returns.release(now)):
             view.reader.refresh(name, now)
         objects.sources.update(now)

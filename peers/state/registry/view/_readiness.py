@@ -5,6 +5,7 @@ The core has joined when the records have arrived, but the view reads large part
 - The peer has joined when the view has read all that had arrived by then. Until then, answers have
   the reason `not-joined`. Later records do not delay it, so that a peer can join a busy mesh.
   The keys of an earlier life with this peer's name count too; the store restores them in slices.
+  So does the second pass over the instances that a drain or a maintenance among them needs.
 - Before that, it is ready if it shows the records from its disk, and stays so while it reads those
   of the mesh.
 - A later backlog does not end readiness. Answers have the reason `catching-up` if the backlog
@@ -64,6 +65,8 @@ class Readiness:
         """Called when the records of the disk or of the join are read, before readers learn it."""
         # When the core joined; infinite unless the records of that time are still read.
         self._arrived_at = inf
+        # When the latest second pass began; None once the join waits for no further one.
+        self._second_pass_at: float | None = -inf
         self._has_disk = False
         self._is_behind = False
         self._apart = set[str]()
@@ -104,6 +107,11 @@ class Readiness:
         if not self.joined:
             self.deadline = now
 
+    def await_second_pass(self, now: float) -> None:
+        """Note that a record has changed what lookups show of instances that were read before."""
+        if self._second_pass_at is not None:
+            self._second_pass_at = now
+
     def follow_core(self, reasons: Sequence[Reason], now: float) -> None:
         """Read whether the core has joined; `reasons` are all others that answers have."""
         before = self._apart
@@ -116,7 +124,7 @@ class Readiness:
         if not self._mesh.joined:
             self.joined, self._arrived_at = False, inf
         elif not self.joined and not self.is_loading:
-            self._arrived_at = now
+            self._arrived_at, self._second_pass_at = now, -inf
             if self._has_disk or self._is_restoring_keys():
                 # Later in this turn, records from the disk end; that is a part of joining.
                 self.deadline = now
@@ -142,11 +150,17 @@ class Readiness:
             if self._has_disk and not self.from_disk and self._view.has_others:
                 self.before_ready(now)
                 self.from_disk = True
-        if self._arrived_at < self._backlog.oldest and self.deadline == inf:
+        if self._has_read_arrivals() and self._second_pass_at is not None:
+            self._arrived_at = max(self._arrived_at, self._second_pass_at)
+            self._second_pass_at = None
+        if self._has_read_arrivals():
             self.before_ready(now)
             self.joined, self._arrived_at = True, inf
             self.from_disk &= self._has_disk
         return self._update_reasons()
+
+    def _has_read_arrivals(self) -> bool:
+        return self._arrived_at < self._backlog.oldest and self.deadline == inf
 
     def tick(self, now: float) -> None:
         """Note that the turn in which the core joined is over, unless keys still wait."""

@@ -230,6 +230,7 @@ async def build_peer(
 
             from ._checked_instances import CheckedInstances
 
+            had_grace = disk is not None and disk.saved.had_restart_grace(gossip.name)
             return CheckScheduler(
                 CheckedInstances(gossip, registry, life, state.regions),
                 rng,
@@ -237,6 +238,7 @@ async def build_peer(
                 allow_scripts=config.allow_scripts,
                 kept=None if disk is None else disk.journal.definitions,
                 downtime=0.0 if disk is None else disk.saved.age,
+                grace=(config.restart_grace or 0.0) if had_grace else 0.0,
                 wall=wall,
                 supervisor=supervisor,
                 simulated_host=getattr(network, "programs", None),

@@ -5,6 +5,7 @@ from math import inf
 from typing import NamedTuple
 
 from gossamer.gossip import Address, EarlierMesh, Follower, Gossip, PreviousLife
+from gossamer.peers.state.records import RESTART_GRACE
 
 from ._content import StoredState
 from ._identity import StoredIdentity
@@ -53,6 +54,10 @@ class SavedState(NamedTuple):
     def uptime(self) -> int | None:
         """The mesh's uptime at the end of that run; None if an earlier version wrote the disk."""
         return self.kept.parts[UPTIME].epoch if UPTIME in self.kept.parts else None
+
+    def had_restart_grace(self, name: str) -> bool:
+        """Whether the peer with this name announced a restart grace when it stopped."""
+        return name in self.kept.parts and RESTART_GRACE in self.kept.parts[name].records
 
     def _keys_of_the_gone(self, name: str) -> dict[str, bytes]:
         """Return keys and values of members that ended shortly before the earlier life did.

@@ -41,6 +41,8 @@ async def restart_grace(peer: Peer) -> AsyncIterator[None]:
     finally:
         if seconds:
             with trio.move_on_after(_ANNOUNCE_TIMEOUT, shield=True), suppress(GossamerError):
+                if peer._checks.started is not None:
+                    peer._checks.started.prepare_restart()
                 with peer._life.acting() as now:
                     peer._registry.announce_restart(seconds, now)
                 logger.info("its instances stay listed for %g s", seconds, extra=extra)

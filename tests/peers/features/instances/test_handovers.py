@@ -7,8 +7,20 @@ from campaigns.handovers.runs import breaches
 pytestmark = pytest.mark.long
 
 RESTART = (("restart", 0),)
+MOVE_AND_RESTART = (("move", 0), ("restart", 1), ("restart", 2))
+IN_GRACE = {"disk": True, "grace": True, "down": 12}
 INSTANCES = {
     "first rumor replaces a part": Plan("leased", RESTART, size=40, down=1),
+    "ready before drains apply": Plan("file", (), size=100, roles=("host-drained",)),
+    "former peer deregisters": Plan("consul", (("move", 0),)),
+    "standby refuses reports": Plan("consul", (), client="balanced"),
+    "standby drops reports": Plan("reporting", (("move", 0),)),
+    "expired result beats a live one": Plan("leased-checked", RESTART, disk=True, down=12),
+    "result expires in a grace": Plan("checked", RESTART, **IN_GRACE),
+    "report is missed in a grace": Plan("reporting", RESTART, size=4, **IN_GRACE),
+    "overdue standby is shown": Plan("reporting", MOVE_AND_RESTART, size=4, pause=40, **IN_GRACE),
+    "standby expires while shown": Plan("reporting", MOVE_AND_RESTART, size=4, pause=3, **IN_GRACE),
+    "standby keeps its timer": Plan("consul", RESTART, size=3, client="returns", **IN_GRACE),
 }
 
 

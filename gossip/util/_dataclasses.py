@@ -8,15 +8,17 @@ hash and print need no code of their own.
 A class is complete when its module is imported. Work that waited for the first object would delay
 the first change of a mesh, at each peer on its way.
 
-Users get objects of a `late_dataclass`, which `copy` and `pickle` support fully.
+Users get objects of a `late_dataclass`, which `copy` and `pickle` support fully. It may have an
+attribute that `asdict` omits: an `InitVar`, which `__post_init__` stores in a slot of a base class.
+That is compared, hashed and pickled like a field.
 """
 
 from collections.abc import Callable, Iterable
-from dataclasses import MISSING, FrozenInstanceError, dataclass, field, fields
+from dataclasses import MISSING, Field, FrozenInstanceError, InitVar, dataclass, field, fields
 from itertools import dropwhile
 from operator import attrgetter
 from reprlib import recursive_repr
-from types import FunctionType
+from types import FunctionType, MemberDescriptorType
 from typing import TYPE_CHECKING, Any, TypeVar, dataclass_transform
 
 __all__ = ("frozen", "late_dataclass", "slotted")
@@ -46,12 +48,26 @@ class _Factory:
 _FACTORY = _Factory()
 
 
+def _attributes(kind: type[Any]) -> list[Field[Any]]:
+    """Return the fields of a class and each `InitVar` that has a slot, in their order."""
+    plain = set(fields(kind))
+    return [
+        declared
+        for name, declared in kind.__dataclass_fields__.items()
+        if declared in plain or isinstance(getattr(kind, name, None), MemberDescriptorType)
+    ]
+
+
+def _init_vars(kind: type[Any]) -> list[str]:
+    return [name for name, each in kind.__dataclass_fields__.items() if type(each.type) is InitVar]
+
+
 def _constructor(kind: type[Any], *, is_fixed: bool = False) -> Callable[..., None]:
     """Return the `__init__` that `dataclass` would write.
 
     Types and defaults are not in its source, because compiling them takes most of the time.
     """
-    every = fields(kind)
+    every = _attributes(kind)
     scope: dict[str, Any] = {"__name__": kind.__module__, "_FACTORY": _FACTORY}
     lines, defaults = _assignments(kind, scope, is_fixed=is_fixed)
     placed = [each.name for each in every if not each.kw_only]
@@ -75,7 +91,7 @@ def _assignments(
     """Return the statements and defaults of a constructor; add the names they use to `scope`."""
     lines = []
     defaults: dict[str, object] = {}
-    for number, declared in enumerate(fields(kind)):
+    for number, declared in enumerate(_attributes(kind)):
         assert declared.init, "use dataclass for a field that the constructor does not take"
         name = value = declared.name
         if declared.default_factory is not MISSING:
@@ -87,7 +103,7 @@ def _assignments(
             scope[f"_set{number}"] = getattr(kind, name).__set__
         lines.append(f"_set{number}(self, {value})" if is_fixed else f"self.{name} = {value}")
     if hasattr(kind, "__post_init__"):
-        lines.append("self.__post_init__()")
+        lines.append(f"self.__post_init__({', '.join(_init_vars(kind))})")
     return lines, defaults
 
 
@@ -102,7 +118,7 @@ def _reader(names: Iterable[str]) -> Callable[[object], tuple[object, ...]]:
 
 def _hasher(kind: type[Any]) -> Callable[[object], int]:
     """Return the `__hash__` that `dataclass` would write."""
-    read = _reader(f.name for f in fields(kind) if (f.compare if f.hash is None else f.hash))
+    read = _reader(f.name for f in _attributes(kind) if (f.compare if f.hash is None else f.hash))
 
     def __hash__(self: object) -> int:  # noqa: N807 - it becomes the method
         return hash(read(self))
@@ -150,14 +166,13 @@ def _refuse_change(self: Any, name: str, *value: object) -> None:
     change(self, name, *value)
 
 
-@dataclass(frozen=True, slots=True)
-class _Fixed:
-    """Has the method for `copy` and `pickle`, which is the same in all fixed dataclasses."""
+def _get_state(self: Any) -> list[object]:
+    return [getattr(self, each.name) for each in _attributes(type(self))]
 
 
 def _set_state(self: Any, state: list[object]) -> None:
     """Restore an object; the pickle of an earlier version lacks the fields that were added."""
-    for number, each in enumerate(fields(self)):
+    for number, each in enumerate(_attributes(type(self))):
         if number < len(state) or each.default is not MISSING:
             value = state[number] if number < len(state) else each.default
             object.__setattr__(self, each.name, value)
@@ -172,7 +187,9 @@ def _late_dataclass(
     def make(kind: type[Made]) -> type[Made]:
         kind.__doc__ = kind.__doc__ or kind.__name__  # as in `_make`; `python -OO` removes it
         made: Any = dataclass(slots=True, init=False, eq=False, repr=False, kw_only=kw_only)(kind)
-        compared = _reader(each.name for each in fields(made) if each.compare)
+        for name in _init_vars(made):
+            delattr(made, name)  # its default would hide the slot
+        compared = _reader(each.name for each in _attributes(made) if each.compare)
         shown = [each.name for each in fields(made) if each.repr]
 
         def is_equal(self: object, other: object) -> object:
@@ -184,7 +201,7 @@ def _late_dataclass(
         made.__repr__ = recursive_repr()(lambda self: _show(self, shown))
         made.__hash__ = _hasher(made)
         made.__setattr__ = made.__delattr__ = _refuse_change
-        made.__getstate__, made.__setstate__ = vars(_Fixed)["__getstate__"], _set_state
+        made.__getstate__, made.__setstate__ = _get_state, _set_state
         # A program may derive a fixed dataclass of its own.
         made.__dataclass_params__.frozen = True
         fixed: type[Made] = made

@@ -126,7 +126,6 @@ from ._info import (
     SampleJson as SampleJson,
 )
 from ._instance import (
-    NO_PORTS as NO_PORTS,
     Instance as Instance,
     Override as Override,
     Preserved as Preserved,
@@ -233,6 +232,7 @@ from ._plan import (
     without_check as without_check,
 )
 from ._program_exit import NORMAL_EXIT_CODES as NORMAL_EXIT_CODES, is_failure as is_failure
+from ._read_only import read_only as read_only
 from ._reasons import (
     EFFECTS as EFFECTS,
     KEYS_ON_DISK as KEYS_ON_DISK,

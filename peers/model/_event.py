@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import field
-from types import MappingProxyType
 from typing import Annotated, Literal, NamedTuple, NotRequired, Self, TypedDict, get_args
 
 from gossamer.gossip import HoldsParts, from_parts, frozen, late_dataclass, move_parts
@@ -14,6 +13,7 @@ from ._errors import BadInput, shorten
 from ._instance import read_moment, show_moment
 from ._limits import KV_KEY_BYTES, NAMESPACE_LENGTH, SERVICE_LENGTH
 from ._namespaces import split_name
+from ._read_only import read_only
 from ._registration import Copyable
 from ._sentences import PartsJson, show_parts
 from ._traffic_rules import ruled_service
@@ -27,7 +27,6 @@ EventLevel = Literal["info", "warning", "error"]
 _MEMBER_LENGTH = 255
 # Events have full names, such as `staging/orders`.
 _NAME_LENGTH = NAMESPACE_LENGTH + 1 + SERVICE_LENGTH
-_NOTHING: Mapping[str, tuple[str, str]] = MappingProxyType({})
 # The `change` or `why` of events that are important although their level is `info`.
 _IMPORTANT = frozenset({
     "left", "returned", "maintenance", "path", "recovered", "mesh", "traffic", "lease-over",
@@ -104,7 +103,7 @@ class HistoryEvent(Copyable, HoldsParts):
     """The status of the instance after the event; None if it was removed."""
     count: int = 1
     """How many instances or keys changed together."""
-    changed: Mapping[str, tuple[str, str]] = field(default_factory=lambda: _NOTHING, hash=False)
+    changed: Mapping[str, tuple[str, str]] = field(default_factory=read_only, hash=False)
     """The changed fields, each with its value before and after, shortened."""
     region: str | None = None
     """For the kind `region`: its name."""

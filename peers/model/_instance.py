@@ -1,7 +1,7 @@
 """Instances and services, as lookups return them."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import field
+from dataclasses import InitVar, field
 from datetime import UTC, datetime
 from functools import lru_cache
 from types import MappingProxyType
@@ -24,6 +24,7 @@ from ._documents import (
     SummaryJson,
 )
 from ._errors import BadInput, shorten
+from ._read_only import read_only
 from ._registration import (
     NO_PORT,
     ChangedFields,
@@ -36,11 +37,14 @@ from ._registration import (
 from ._sentences import show_parts
 from ._validation import check_port, check_scheme, escape_path
 
-NO_PORTS: Mapping[str, int] = MappingProxyType({})
+
+class _HoldsTail:
+    __slots__ = ("tail",)
+    tail: bytes
 
 
 @late_dataclass(frozen=True, slots=True)
-class Override:
+class Override(_HoldsTail):
     """A status that an operator set for an instance; it hides the instance's own status."""
 
     status: KnownStatus
@@ -48,10 +52,14 @@ class Override:
     by: str
     expires_at: float | None
     """Unix timestamp, by the mesh's clock; None if it stays until it is cleared."""
-    tail: bytes = field(default=b"", repr=False)
-    """Fields of later versions, which this version passes on unread."""
+    # Not a field, since web frameworks turn all fields into JSON, which has no bytes.
+    tail: InitVar[bytes] = b""
+    """Fields of later versions, which this version passes on unread; `asdict` omits it."""
     hides: "Override | None" = field(default=None, repr=False)
     """Of a drain or a peer's maintenance: the instance's own override, which returns at its end."""
+
+    def __post_init__(self, tail: bytes) -> None:
+        object.__setattr__(self, "tail", tail)
 
     @classmethod
     def from_json(cls, shown: OverrideJson) -> Self:
@@ -111,7 +119,7 @@ class Instance(Copyable):
     stamp: str = ""
     """A version string that changes with each registration, report or override change. HTTP sends
     it as `ETag`."""
-    ports: Mapping[str, int] = field(default_factory=lambda: NO_PORTS, hash=False)
+    ports: Mapping[str, int] = field(default_factory=read_only, hash=False)
     """Its ports by name, such as `grpc`; empty if it has only `port`."""
     scheme: str | None = None
     """The scheme of its URLs, such as `https`, if it was registered with one."""
@@ -222,7 +230,7 @@ class Instance(Copyable):
             status=shown["status"],
             own_status=shown["own_status"],
             tags=tuple(shown["tags"]),
-            metadata=MappingProxyType(shown["metadata"]),
+            metadata=read_only(shown["metadata"]),
             weight=shown["weight"],
             zone=shown["zone"],
             ttl=shown["ttl"],
@@ -240,7 +248,7 @@ class Instance(Copyable):
             output=shown.get("output", ""),
             source=shown["source"],
             stamp=shown["stamp"],
-            ports=MappingProxyType(shown["ports"]),
+            ports=read_only(shown["ports"]),
             scheme=shown["scheme"],
             ip=shown.get("ip"),  # peers of earlier versions do not show it
             checks=tuple(map(_read_check, shown.get("checks", ()))),

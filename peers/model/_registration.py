@@ -20,6 +20,7 @@ from gossamer.gossip import late_dataclass
 
 from ._arguments import check_arguments, hide_self
 from ._limits import TTL_LEAST, TTL_MOST, WEIGHT_MOST, ZONE_LENGTH
+from ._read_only import ReadOnlyDict, read_only
 
 KnownStatus = Literal["UP", "DOWN", "STARTING", "OUT_OF_SERVICE"]
 """The statuses that a service can report, and an operator can set."""
@@ -118,20 +119,23 @@ class CheckRunJson(TypedDict):
 
 
 class Copyable:
-    """Lets `pickle` and `copy` handle a dataclass with read-only mappings, which they refuse."""
+    """Keeps the read-only mappings of a dataclass read-only through `pickle` and `copy`."""
 
     __slots__ = ()
 
     def __reduce__(self) -> tuple[Callable[..., object], tuple[Any, ...]]:
         values = {each.name: getattr(self, each.name) for each in fields(self)}  # type: ignore[arg-type]
-        mappings = {
-            name: dict(each) for name, each in values.items() if isinstance(each, MappingProxyType)
-        }
-        return _copy, (type(self), {**values, **mappings}, tuple(mappings))
+        dicts = tuple(name for name, value in values.items() if type(value) is ReadOnlyDict)
+        # A caller may have given these, which `pickle` refuses.
+        proxies = [name for name, value in values.items() if type(value) is MappingProxyType]
+        values |= {name: dict(values[name]) for name in proxies}
+        return _copy, (type(self), values, dicts, *proxies)
 
 
-def _copy(kind: type, values: dict[str, Any], read_only: tuple[str, ...]) -> object:
-    return kind(**{**values, **{name: MappingProxyType(values[name]) for name in read_only}})
+def _copy(kind: type, values: dict[str, Any], dicts: tuple[str, ...], *proxies: str) -> object:
+    mappings = {name: read_only(values[name]) for name in dicts}
+    mappings |= {name: MappingProxyType(values[name]) for name in proxies}
+    return kind(**values | mappings)
 
 
 NO_PORT: Final = "none"

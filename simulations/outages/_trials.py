@@ -186,7 +186,7 @@ class TrialPlanner:
                     probes[number] = self._probes(healthy, service, victims)
                     zones |= {program: layout.zone(program[1]) for program in healthy.items()}
             if zones:
-                callers[name] = Counter(zone for _, zone in sorted(zones.items()))
+                callers[name] = dict(Counter(zone for _, zone in sorted(zones.items())))
         seconds = max(self._max_outage, self._detection_seconds()) + _MARGIN
         seconds = seconds * (_EXTENSION if extended else 1) + self._lease_seconds(faults, services)
         document = {

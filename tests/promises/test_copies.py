@@ -6,6 +6,7 @@ import multiprocessing
 import pickle
 from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
+from dataclasses import asdict, is_dataclass
 from functools import partial
 from importlib import import_module
 from types import MappingProxyType
@@ -128,6 +129,13 @@ def test_values_are_copied(values: list[object]) -> None:
             assert type(copied) is type(value)
             assert copied == value
             assert repr(copied) == repr(value)
+
+
+@pytest.mark.sockets
+def test_dataclasses_become_dicts(values: list[object]) -> None:
+    for value in values:
+        if is_dataclass(value) and not isinstance(value, type | Registration):  # that is no result
+            assert asdict(value)
 
 
 def _make(kind: type[Exception]) -> Exception:

@@ -37,7 +37,6 @@ Moments are Unix milliseconds in the time of the mesh that has the record.
 
 from collections.abc import Iterable, Mapping
 from math import inf
-from types import MappingProxyType
 from typing import Any, NamedTuple, TypeVar, get_args
 
 from gossamer.gossip import Malformed, Reason, decode, encode, with_parts
@@ -52,6 +51,7 @@ from gossamer.peers.model import (
     Override,
     check_region,
     pack_parts,
+    read_only,
     unpack_parts,
 )
 from gossamer.peers.model.failing import Mark
@@ -346,13 +346,13 @@ def read_instance(region: str, service: str, row: Row, *, verified: bool = True)
     return Instance(
         service=service, id=row.id, address=_typed(address, str), port=read_whole(port, 65535),
         status=_status(status), own_status=_status(own_status), tags=_texts(tags),
-        metadata=MappingProxyType(dict(map(_pair, read_list(metadata)))),
+        metadata=read_only(map(_pair, read_list(metadata))),
         weight=read_whole(weight, 65535), zone=_maybe(zone), ttl=_seconds(ttl),
         owner=_typed(owner, str), verified=verified,
         registered_at=_moment(registered) / 1000,
         updated_at=_moment(registered + _typed(later, int)) / 1000, override=override,
         output=_typed(output, str), source=_typed(source, str), stamp=_typed(stamp, str),
-        ports=MappingProxyType({_typed(x, str): read_whole(y, 65535) for x, y in named_ports}),
+        ports=read_only({_typed(x, str): read_whole(y, 65535) for x, y in named_ports}),
         scheme=_maybe(scheme), checks=tuple(map(_check, read_list(checks))),
         foreign=_typed(foreign, str), ip=_maybe(ip), permanent=_typed(permanent, bool),
         region=region, routed=_typed(routed, bool), suspect=suspect is True,

@@ -66,7 +66,8 @@ def _field_type(annotation, module):
         alias = vars(module).get(name[0])
         return type_text(alias) if get_origin(alias) is Literal else name[0]
 
-    return re.sub(r"\b[A-Z]\w+", expand, ast.unparse(annotation).strip("'"))
+    text = re.sub(r"^InitVar\[(.*)\]$", r"\1", ast.unparse(annotation).strip("'"))
+    return re.sub(r"\b[A-Z]\w+", expand, text)
 
 
 def declared_fields(cls):
@@ -79,6 +80,7 @@ def declared_fields(cls):
             if isinstance(node, ast.AnnAssign) and not node.target.id.startswith("_"):
                 name = node.target.id
                 text = below.value.value if isinstance(below, ast.Expr) else meanings.get(name, "")
+                fields.pop(name, None)  # the subclass decides its position
                 fields[name] = _field_type(node.annotation, _home(base)), text
     return fields
 

@@ -29,6 +29,7 @@ def contents(value: Any) -> Any:
         return value
     if is_dataclass(value):
         names = [each.name for each in fields(value)]
+        names += value.__match_args__  # with `Override.tail`, which is no field
     else:
         names = [name for kind in type(value).__mro__ for name in vars(kind).get("__slots__", ())]
         names += getattr(value, "__dict__", ())

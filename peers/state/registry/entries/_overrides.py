@@ -3,13 +3,11 @@
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import lru_cache
-from types import MappingProxyType
 
 from gossamer.gossip import decode, encode, frozen
 from gossamer.peers.model import (
     EXPIRES_MOST,
     MOMENT_MOST,
-    NO_PORTS,
     BadInput,
     Handover,
     Instance,
@@ -18,6 +16,7 @@ from gossamer.peers.model import (
     check_by,
     check_reason,
     one_name,
+    read_only,
 )
 from gossamer.peers.state.records import (
     FORM,
@@ -80,7 +79,7 @@ def show(
         output=own.output,
         source=tail.source,
         stamp=stamp,
-        ports=MappingProxyType(dict(tail.ports)) if tail.ports else NO_PORTS,
+        ports=read_only(tail.ports),
         scheme=tail.scheme or None,
         checks=tail.checks,
         foreign=tail.foreign,
@@ -105,7 +104,7 @@ def _show_tags(tags: tuple[str, ...]) -> tuple[str, ...]:
 
 @lru_cache(maxsize=1024)
 def _show_metadata(pairs: tuple[tuple[str, str], ...]) -> Mapping[str, str]:
-    return MappingProxyType(dict(pairs))
+    return read_only(pairs)
 
 
 def _seconds(ms: int | None) -> float | None:

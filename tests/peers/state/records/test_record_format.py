@@ -249,7 +249,7 @@ def test_the_bytes_of_the_first_version_are_read_for_ever(recorded: dict[str, An
     seen = json.loads(json.dumps(asdict(read), default=lambda tail: tail.hex()))
     assert seen.pop("tail") == ""
     if seen["override"] is not None:
-        assert seen["override"].pop("tail") == ""
+        assert read.override.tail == b""
         assert seen["override"].pop("hides") is None
     assert seen == recorded["reads"]
 

@@ -14,20 +14,15 @@ from random import Random
 from typing import Final, NamedTuple
 
 from gossamer.simulations.scenario import (
-    BlockAction,
     BurstAction,
     CrashAction,
-    CutAction,
-    DisturbAction,
     DrainAction,
     Event,
-    HoldAction,
-    LeaveAction,
+    NetworkFault,
     OverrideAction,
-    PauseAction,
+    ProcessFault,
     RestartAction,
     Scenario,
-    SlowAction,
     StopAction,
     UnhealthyAction,
 )
@@ -44,8 +39,6 @@ _QUIET_SHARE: Final = 0.2
 _EARLY_SHARE: Final = 0.25
 # About the size of an instance's record.
 _VALUE: Final = bytes(60)
-_NetworkFault = BlockAction | CutAction | DisturbAction | HoldAction
-_ProcessFault = CrashAction | LeaveAction | PauseAction | RestartAction | SlowAction
 
 
 class _Quota(NamedTuple):
@@ -78,7 +71,7 @@ class Probes:
 
     def cover(self, event: Event, groups: Sequence[Sequence[int]], is_repetition: bool) -> None:
         """Make sure that a fault is sampled; it has just begun at these groups of places."""
-        if not (self._is_on and isinstance(event.action, _NetworkFault | _ProcessFault)):
+        if not (self._is_on and isinstance(event.action, NetworkFault | ProcessFault)):
             return
         world, meshes = self._world, self._world.reach.meshes
         regions = {meshes[place] for group in groups for place in group}

@@ -17,7 +17,7 @@ from gossamer.simulations.scenario import (
     BlockAction,
     CutAction,
     DisturbAction,
-    HoldAction,
+    NetworkFault,
     PauseAction,
     Scenario,
     SlowAction,
@@ -95,5 +95,5 @@ def _hits(
         return link.blocks(sides.get(sender, -1), sides.get(receiver, -1))
     if is_datagram and isinstance(action, BlockAction) and action.transport == "stream":
         return False
-    hinders = DisturbAction | HoldAction | BlockAction | PauseAction | SlowAction
+    hinders = NetworkFault | PauseAction | SlowAction
     return isinstance(action, hinders) and (sender in sides or receiver in sides)

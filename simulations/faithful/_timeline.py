@@ -29,6 +29,7 @@ from gossamer.simulations.scenario import (
     HoldAction,
     JoinAction,
     LeaveAction,
+    NetworkFault,
     OverrideAction,
     PauseAction,
     RestartAction,
@@ -68,7 +69,6 @@ from ._world import World
 _NAMES_SHOWN = 3
 # The seconds that a suggested duration leaves after the last event.
 _TIME_TO_RECOVER = 20
-_NetworkAction = CutAction | HoldAction | BlockAction | DisturbAction
 _Operation = ServiceAction | DrainAction | BroadcastAction
 
 
@@ -240,13 +240,13 @@ class Timeline:
 
     def _start_event(self, number: int, event: Event, entry: _TimelineEntry) -> Undo | None:
         action = event.action
+        if isinstance(action, NetworkFault):
+            return self._network_fault(action, entry)
         match action:
-            case CutAction() | HoldAction() | BlockAction() | DisturbAction():
-                return self._network_fault(action, entry)
             case HealAction():
                 entry.what = "healed everything"
                 for key, fault in list(self._open.items()):
-                    if isinstance(fault.entry.action, _NetworkAction):
+                    if isinstance(fault.entry.action, NetworkFault):
                         self._end(key)
                 return None
             case CrashAction():
@@ -313,7 +313,7 @@ class Timeline:
                 entry.what = f"{instances} {'hung' if hang else 'responded with errors'}"
                 return self.operations.break_applications(providers, hang=hang)
 
-    def _network_fault(self, action: _NetworkAction, entry: _TimelineEntry) -> Undo:
+    def _network_fault(self, action: NetworkFault, entry: _TimelineEntry) -> Undo:
         world, groups = self._world, _groups(action)
         sides = self._same(entry, groups)
         labels = [self._label(*pair) for pair in zip(groups, sides, strict=True)]
@@ -547,7 +547,7 @@ class Timeline:
         return [peer for peer, is_chosen in enumerate(chosen) if is_chosen]
 
 
-def _groups(action: _NetworkAction) -> Sequence[Group]:
+def _groups(action: NetworkFault) -> Sequence[Group]:
     if isinstance(action, CutAction):
         return action.groups
     if isinstance(action, DisturbAction) and action.to:

@@ -388,21 +388,18 @@ class BroadcastAction:
     who: Group
 
 
+# Each action is of one kind, from which the simulator derives how it is measured and shown.
+NetworkFault = CutAction | HoldAction | BlockAction | DisturbAction
+"""Hits the packets of all programs on its hosts, until it ends or is healed."""
+ProcessFault = CrashAction | RestartAction | LeaveAction | PauseAction | SlowAction
 ServiceAction = StopAction | UnhealthyAction | OverrideAction | ErrorsAction | HangAction
 Action = (
-    CutAction
-    | HealAction
-    | CrashAction
-    | RestartAction
-    | LeaveAction
-    | JoinAction
-    | PauseAction
-    | SlowAction
-    | HoldAction
-    | BlockAction
-    | DisturbAction
-    | SkewAction
+    NetworkFault
+    | ProcessFault
     | ServiceAction
+    | HealAction
+    | JoinAction
+    | SkewAction
     | DrainAction
     | BroadcastAction
     | BurstAction
@@ -413,12 +410,13 @@ def affects_hosts(action: Action) -> bool:
     """Return whether an action hits all programs on its hosts, which need not have a peer."""
     if isinstance(action, CrashAction | PauseAction):
         return action.host
-    return isinstance(action, CutAction | HoldAction | BlockAction | DisturbAction)
+    return isinstance(action, NetworkFault)
 
 
-def event_name(action: Action) -> str:
+def event_name(action: Action | type[Action]) -> str:
     """Return the name of an action in expectations and reports, such as `cut` or `crash`."""
-    return type(action).__name__.removesuffix("Action").lower()
+    kind = action if isinstance(action, type) else type(action)
+    return kind.__name__.removesuffix("Action").lower()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from dataclasses import asdict
 from math import ceil, inf
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 from gossamer.simulations import EventLog
 from gossamer.simulations.report import (
@@ -24,12 +24,15 @@ from gossamer.simulations.report import (
     summary_lines,
     verdict,
 )
+from gossamer.simulations.scenario import NetworkFault, SkewAction, SlowAction, event_name
 
 Json = dict[str, Any]
 
 MAX_CHANGES: Final = 200
 MAX_CALL_BANDS: Final = 40
 _MEMBER_STATUSES: Final = ("unknown", "alive", "suspect", "dead", "left")
+# The actions that impair links or hosts; the groups of others only select instances.
+_IMPAIRMENTS: Final = tuple(map(event_name, get_args(NetworkFault | SlowAction | SkewAction)))
 _SERIES: Final = ("seconds", "pending", "roots", "suspect", "dead")
 
 
@@ -53,6 +56,7 @@ def page_data(report: SimulationReport, events: EventLog) -> Json:
         "bandCount": len(bands),
         "changeCount": outcomes.made if outcomes else 0,
         "memberStatuses": _MEMBER_STATUSES,
+        "impairments": _IMPAIRMENTS,
         "truncated": events.truncated,
         **_index_events(report.series.peers, events),
     }

@@ -3,9 +3,6 @@
 export const run = JSON.parse(document.getElementById("run").textContent);
 run.peers.forEach((peer, index) => (peer.index = index));
 
-// The actions that impair links or hosts; the groups of others only select instances.
-const IMPAIRMENTS = new Set(["cut", "hold", "block", "disturb", "slow", "skew"]);
-
 /** Whether events of these kinds are complete up to `time`. */
 export function isRecorded(time, ...kinds) {
   return kinds.every((kind) => time < (run.truncated[kind] ?? Infinity));
@@ -53,7 +50,7 @@ export function viewAt(observer, time) {
 /** Return the active faults of links and hosts. */
 export function faultsAt(time) {
   const active = run.faults.filter((fault) => fault.time <= time && time < (fault.until ?? Infinity));
-  return active.filter(({ action }) => IMPAIRMENTS.has(action));
+  return active.filter(({ action }) => run.impairments.includes(action));
 }
 
 /** Return the groups of `peers` that can still exchange packets, even through running peers; the largest first. */

@@ -27,6 +27,7 @@ from gossamer.simulations.report import (
     percent,
     reach_findings,
     size,
+    stale_time,
     unobserved_findings,
 )
 
@@ -137,7 +138,7 @@ def _counts(found: LookupTotals) -> dict[str, str]:
         "verified": f"{found.dead_verified:,}",
         "marked": f"{found.dead_marked:,}",
         "behind": f"{found.dead_behind_cut:,}",
-        "longest": duration(found.wrong_for.max),
+        "longest": stale_time(found),
     }
 
 
@@ -170,7 +171,7 @@ def _times(report: SimulationReport) -> None:
         _waits("all peers agreed again after healing", report.healing.all_times()),
     ]
     if report.lookups is not None:
-        rows.append(_spread("a wrong lookup was right again", report.lookups.wrong_for))
+        rows.append(_spread("a peer's stale view was right again", report.lookups.wrong_for))
     rows = [row for row in rows if row["count"] != "0"]
     if rows:
         show_heading("Times")
@@ -278,7 +279,7 @@ def _lookups(found: LookupTotals) -> list[tuple[str, str]]:
     if not found.wrong:
         pairs = [("lookups", f"{found.made:,}, and no result was wrong")]
     else:
-        longest = duration(found.wrong_for.max)
+        longest = stale_time(found)
         pairs = [
             ("lookups", f"{found.made:,}"),
             ("wrong", f"{found.wrong:,} ({percent(found.rate)}), for {longest} at most"),

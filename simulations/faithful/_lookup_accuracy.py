@@ -47,6 +47,7 @@ class LookupTally:
         "_dead",
         "_made",
         "_missing_behind_partition",
+        "_stale_for",
         "_unreachable",
         "_unreachable_verified",
         "_verified",
@@ -64,6 +65,7 @@ class LookupTally:
         self._answers = [0] * len(WrongKind)
         self._wrong_for = array("d")
         self._verified = array("d")
+        self._stale_for = 0.0
 
     def answered(
         self,
@@ -92,6 +94,10 @@ class LookupTally:
         """Add the time for which one peer's answer about one instance was wrong."""
         self._wrong_for.append(seconds)
 
+    def add_stale_for(self, seconds: float) -> None:
+        """Add the duration of an error that one of the counted lookups returned."""
+        self._stale_for = max(self._stale_for, seconds)
+
     def add_verified_for(self, seconds: float) -> None:
         """Add the time for which one peer returned an ended instance as verified."""
         self._verified.append(seconds)
@@ -101,7 +107,7 @@ class LookupTally:
         other = LookupTally()
         for name in self.__slots__:
             value = getattr(self, name)
-            setattr(other, name, value if isinstance(value, int) else value[:])
+            setattr(other, name, value if isinstance(value, int | float) else value[:])
         return other
 
     def result(self, finished: LookupTally) -> LookupTotals:
@@ -123,6 +129,7 @@ class LookupTally:
             dead_verified_for=Spread.of(self._verified),
             still_wrong=len(self._wrong_for) - len(finished._wrong_for),
             still_dead_verified=len(self._verified) - len(finished._verified),
+            stale_for=self._stale_for if self._wrong else None,
         )
 
 
@@ -148,6 +155,8 @@ class WrongAnswer(NamedTuple):
     kind_since: float
     tallies: tuple[LookupTally, ...]
     """The tallies that get its duration at the end."""
+    seen_by: set[LookupTally]
+    """The tallies that counted a lookup in this period."""
 
     def change_kind(self, kind: WrongKind, now: float) -> WrongAnswer:
         """Continue with another kind of error."""
@@ -160,6 +169,8 @@ class WrongAnswer(NamedTuple):
         if now > self.since:
             for tally in self.tallies:
                 tally.add_wrong_for(now - self.since)
+            for tally in self.seen_by:
+                tally.add_stale_for(now - self.since)
 
     def _end_kind(self, now: float) -> None:
         if self.kind is WrongKind.DEAD_VERIFIED and now > self.kind_since:
@@ -225,7 +236,11 @@ class AnswerChecks:
         found = registry.lookup(service)
         wrong, misses_behind_partition = self._find_errors(peer, service, found)
         unreachable = [] if self._reach.whole else self._unreachable(peer, found, wrong)
-        for tally in self._tallies_for(peer, service):
+        tallies = self._tallies_for(peer, service)
+        for name, period in self._open[peer].get(service, _NONE).items():
+            if name in wrong:
+                period.seen_by.update(tallies)
+        for tally in tallies:
             tally.answered(
                 set(wrong.values()),
                 misses_behind_partition=misses_behind_partition,
@@ -304,7 +319,8 @@ class AnswerChecks:
             for open_ in services.values():
                 for answer in open_.values():
                     wanted = [copies[id(each)] for each in answer.tallies if id(each) in copies]
-                    answer._replace(tallies=tuple(wanted)).end(self._clock.now)
+                    seen_by = {copies[id(each)] for each in answer.seen_by if id(each) in copies}
+                    answer._replace(tallies=tuple(wanted), seen_by=seen_by).end(self._clock.now)
         return [
             (
                 copies[id(tallies.whole)].result(tallies.whole),
@@ -374,7 +390,7 @@ class AnswerChecks:
         for name, kind in wrong.items():
             before = open_.get(name)
             if before is None:
-                open_[name] = WrongAnswer(now, kind, now, self._tallies_for(peer, service))
+                open_[name] = WrongAnswer(now, kind, now, self._tallies_for(peer, service), set())
             elif before.kind is kind:
                 continue
             else:

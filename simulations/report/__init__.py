@@ -108,6 +108,7 @@ from ._wording import (
     percent as percent,
     shares_of as shares_of,
     size as size,
+    stale_time as stale_time,
     traffic_finding as traffic_finding,
 )
 from ._writes import (

@@ -282,7 +282,7 @@ class LookupTotals:
     rate: float | None
     """Share of lookups that were wrong."""
     wrong_for: Spread
-    """The periods in which one peer's answer for one instance was wrong."""
+    """The periods in which one peer's answer for one instance was wrong, even if nobody asked."""
     unreachable: int = 0
     """Lookups that returned a running instance behind a partition; they do not count as wrong."""
     unreachable_verified: int = 0
@@ -299,6 +299,8 @@ class LookupTotals:
     """The periods of `wrong_for` that lasted until the end, and so are lower bounds."""
     still_dead_verified: int = 0
     """The same for `dead_verified_for`."""
+    stale_for: float | None = None
+    """The longest of the periods in which a `wrong` lookup was made; None if there was none."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,7 +8,7 @@ from math import floor, log10
 from textwrap import wrap
 
 from ._durations import Duration, Durations
-from ._results import Convergence, Detection, Series, SimulationReport
+from ._results import Convergence, Detection, LookupTotals, Series, SimulationReport
 
 
 def duration(seconds: float | None) -> str:
@@ -86,6 +86,13 @@ def listed(names: Sequence[str], *, whole: bool = False) -> str:
         names = [*names[: _NAMES - 1], f"{len(names) - _NAMES + 1:,} more"]
     *first, last = names
     return f"{', '.join(first)} and {last}" if first else last
+
+
+def stale_time(lookups: LookupTotals) -> str:
+    """Return for how long the wrong lookups were stale, at most."""
+    if lookups.wrong and lookups.stale_for is None:  # a report of an earlier version
+        return duration(lookups.wrong_for.max)
+    return duration(lookups.stale_for)
 
 
 def convergence_finding(report: SimulationReport) -> str:

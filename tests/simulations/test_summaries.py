@@ -340,3 +340,22 @@ def test_ipython_shows_a_list_of_reports_with_one_line_for_each():
         report._repr_pretty_(printer, False)
 
     assert texts == [str(report), repr(report)]
+
+
+def test_stale_lookups_do_not_get_the_time_of_a_peer_that_nobody_asked():
+    document = {
+        "peers": 4,
+        "duration": 10,
+        "workload": {"instances": 0, "lookups": 0},
+        "network": {"latency": {"kind": "constant", "low_ms": 100}},
+        "service": [{"name": "db", "peers": "p0..p1"}],
+        "caller": [{"service": "db", "peers": "p2", "lookups": 30}],
+        "event": [{"at": 1, "for": 6, "hold": "p3"}, {"at": 2, "stop": "db", "peers": "p0"}],
+        "expect": [{"measure": "wrong_for", "at_most": 3}],
+    }
+    report = simulate(from_document(document, "test"))
+
+    stale_for = report.services[0].lookups.wrong_for.max
+    assert report.lookups.stale_for == stale_for < 1
+    assert dict(summary_lines(report))["lookups"].endswith(f"up to {stale_for * 1000:.0f} ms")
+    assert report.expectations[0].measured >= 5

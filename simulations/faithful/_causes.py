@@ -32,6 +32,10 @@ class _Condition(Enum):
     CUT_OFF = "cut", "{where}, behind the cut"
     FIREWALL = "cut", "{where}, behind a firewall that accepts no connection"
     CALLERS_FIREWALL = "cut", "running, but the caller's firewall lets no connection out"
+    HELD = "cut", "{where}, where all packets are held"
+    CALLER_PAUSED = "cut", "running, but the caller's host is paused"
+    CALLERS_HELD = "cut", "running, but all packets of the caller are held"
+    CALLERS_LOST = "cut", "running, but all packets of the caller are lost"
     DEAD_HOST = "dead", "{where}, on {hosts} without power"
     DEAD_PEER = "dead", "{where}, down with {their} peer"
     STOPPED = "dead", "stopped"
@@ -122,9 +126,16 @@ def _obstacle(world: World, source: int, target: int) -> _Condition | None:
     """Return what keeps a connection between two places from opening, if anything."""
     if world.connects(source, target):
         return None
-    if not world.reach.connects_out(source):
-        return _Condition.CALLERS_FIREWALL
-    return _Condition.CUT_OFF if world.reach.accepts(target) else _Condition.FIREWALL
+    reach = world.reach
+    checks = (
+        (not reach.connects_out(source), _Condition.CALLERS_FIREWALL),
+        (world.power.is_frozen(source), _Condition.CALLER_PAUSED),
+        (reach.loses_all(source), _Condition.CALLERS_LOST),
+        (reach.is_held(source), _Condition.CALLERS_HELD),
+        (not reach.accepts(target), _Condition.FIREWALL),
+        (reach.is_held(target), _Condition.HELD),
+    )
+    return next((condition for applies, condition in checks if applies), _Condition.CUT_OFF)
 
 
 def _describe(
@@ -157,7 +168,7 @@ def _where(world: World, caller: Caller, condition: _Condition, places: Sequence
     if all(names) and condition is _Condition.FIREWALL:
         hosts = (layout.shared_hosts.get(f"p{place}") or layout.name(place) for place in places)
         return f"at {listed(list(dict.fromkeys(hosts)))}"
-    is_partial = condition is _Condition.CUT_OFF and _reaches_any(world, caller, zones)
+    is_partial = condition.reason == "cut" and _reaches_any(world, caller, zones)
     if all(names) and (is_partial or not all(zones)):
         return f"at {listed(names)}"
     return f"in {listed(zones)}" if all(zones) else "outside the mesh"

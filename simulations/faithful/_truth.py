@@ -358,6 +358,14 @@ class Reachability:
         for peer in peers:
             blocked[direction][peer] += reasons
 
+    def is_held(self, place: int) -> bool:
+        """Return whether all packets of a host wait."""
+        return self._holds[place] > 0
+
+    def loses_all(self, place: int) -> bool:
+        """Return whether all packets of a host are lost."""
+        return self._silences[place] > self._pauses[place] + self._holds[place]
+
     def accepts(self, place: int) -> bool:
         """Return whether a host's firewall lets connections in."""
         return not (self._streamless[place] or self._no_inbound[place])
@@ -410,10 +418,7 @@ class Reachability:
 
     def is_only_paused(self, subject: int, observer: int) -> bool:
         """Return whether nothing but pauses and holds keeps `subject` from `observer`."""
-        is_cut_off = any(
-            self._silences[peer] > self._pauses[peer] + self._holds[peer]
-            for peer in (subject, observer)
-        )
+        is_cut_off = self.loses_all(subject) or self.loses_all(observer)
         return self._silences[subject] > 0 and not is_cut_off and self._has_paths(subject, observer)
 
     def _has_paths(self, one: int, other: int) -> bool:

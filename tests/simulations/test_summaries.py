@@ -237,6 +237,9 @@ def test_one_caller_that_is_hit_is_named():
         ),
         ({"cut": ["p0", "p3"]}, "at db-1, behind the cut"),
         ({"cut": ["east", "p3"]}, "in east, behind the cut"),
+        ({"hold": "p3"}, "running, but all packets of the caller are held"),
+        ({"disturb": "p3", "loss": 1}, "running, but all packets of the caller are lost"),
+        ({"hold": "p0"}, "at db-1, where all packets are held"),
     ],
 )
 def test_a_cause_names_a_zone_only_if_all_of_it_is_out_of_reach(fault, cause):

@@ -9,7 +9,7 @@ Each change is tried: the scenario runs again with it, and with the same seed.
 - If processes of peers ended, but not their hosts, a lease can keep the services on these hosts.
 - If that time is shorter than a call with all its retries, or if only some calls failed, there was
   probably an instance to call. Then other ways to choose and to retry can help. They are tried
-  together, and one by one only if they do.
+  one by one, since one may do harm, and together only if none helps.
 """
 
 from __future__ import annotations
@@ -18,7 +18,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from gossamer.simulations.report import SHORTEST_OUTAGE, Advice, Reach, SimulationReport, listed
+from gossamer.simulations.report import (
+    SHORTEST_OUTAGE,
+    Advice,
+    Reach,
+    SimulationReport,
+    listed,
+    matching_rows,
+)
 from gossamer.simulations.scenario import (
     CrashAction,
     Layout,
@@ -63,50 +70,49 @@ def advise(
 
     `wanted` is None to try changes only if the scenario is small.
     """
-    named = {each.service for each in report.services}
-    failed = [
-        each
-        for each in report.reach
-        if each.service in named and each.unreached >= max(_FAILED, _SEVERAL / each.calls)
-    ]
+    failed = _failed_rows(report)
     if not failed or wanted is False:
         return report
     if wanted is None and report.work.events > ADVISED:
         return replace(report, advice_skipped=True)
-    trials = _Trials(failed, progress)
+    trials = _Trials(report, progress)
     if out := [each for each in failed if each.outage >= SHORTEST_OUTAGE]:
         if fallback := _with_fallback(scenario, out):
             trials.run(*fallback)
         _try_more_instances(trials, scenario, report, out)
         if failover := _with_failover(scenario, out):
             trials.run(*failover)
-    leases = _with_leases(scenario, failed)
-    if leases is not None and not trials.run(*leases):
-        trials.found.pop()  # a lease needs another kind of service, so only its success matters
+    if leases := _with_leases(scenario, failed):
+        trials.run(*leases, only_success=True)  # a lease needs another kind of service
     callers = [each for each in scenario.callers if _had_a_choice(each, failed)]
     changes = _changes(callers, has_zones=len(scenario.zones) > 1)
-    if changes and trials.run(listed([*changes]), _calling(scenario, callers, changes)):
-        together = trials.found[-1]
-        alone = [
-            trials.run(name, _calling(scenario, callers, {name: change}))
-            for name, change in changes.items()
-            if len(changes) > 1
-        ]
-        if any(alone):
-            trials.found.remove(together)
+    helped = [
+        trials.run(name, _calling(scenario, callers, {name: change}))
+        for name, change in changes.items()
+    ]
+    if len(changes) > 1 and not any(helped):
+        trials.run(f"{listed([*changes])} together", _calling(scenario, callers, changes))
     return replace(report, advice=trials.found)
 
 
-class _Trials:
-    """Runs changed scenarios, and keeps the outcome of the calls that had `failed`."""
+def _failed_rows(report: SimulationReport) -> list[Reach]:
+    named = {each.service for each in report.services}
+    return [
+        each
+        for each in report.reach
+        if each.service in named and each.unreached >= max(_FAILED, _SEVERAL / each.calls)
+    ]
 
-    def __init__(self, failed: Sequence[Reach], progress: Watcher | None) -> None:
+
+class _Trials:
+    """Runs changed scenarios, and keeps the outcome of the calls that fail before or after."""
+
+    def __init__(self, original: SimulationReport, progress: Watcher | None) -> None:
         self.found: list[Advice] = []
-        self._rows = {(each.service, each.zone) for each in failed}
-        self._most = _STILL * _missed(failed)
+        self._original = original
         self._progress = progress
 
-    def run(self, change: str, scenario: Scenario) -> bool:
+    def run(self, change: str, scenario: Scenario, *, only_success: bool = False) -> bool:
         """Run a scenario, and return whether its change helps."""
 
         def watch(progress: Progress) -> None:
@@ -117,9 +123,11 @@ class _Trials:
             report = simulate(scenario, model="faithful", progress=watch)
         except ScenarioError:
             return False  # its mesh does not converge, or the like
-        reach = [each for each in report.reach if (each.service, each.zone) in self._rows]
-        helps = _missed(reach) <= self._most
-        self.found.append(Advice(change=change, helps=helps, reach=reach))
+        failed = _failed_rows(self._original) + _failed_rows(report)
+        reach = matching_rows(report, failed)
+        helps = _missed(reach) <= _STILL * _missed(matching_rows(self._original, failed))
+        if helps or not only_success:
+            self.found.append(Advice(change=change, helps=helps, reach=reach))
         return helps
 
 

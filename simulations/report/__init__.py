@@ -88,6 +88,7 @@ from ._verdict import (
     cause_findings as cause_findings,
     failed_calls as failed_calls,
     left_out_finding as left_out_finding,
+    matching_rows as matching_rows,
     reach_findings as reach_findings,
     unmet_finding as unmet_finding,
     unobserved_findings as unobserved_findings,

@@ -481,7 +481,7 @@ class Advice:
     helps: bool
     """Whether at most half as many calls failed with it."""
     reach: list[Reach]
-    """The outcome with this change, for the services and zones whose calls had failed."""
+    """The outcome with this change, for the services and zones with failed calls in either run."""
 
 
 @has_grown

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from math import sqrt
 from typing import Final
 
 from ._coverage import callers_gap, has_mostly_unchecked_fault, window_gaps, writes_gap
@@ -173,6 +174,12 @@ def failed_calls(rows: Iterable[Reach]) -> int:
     return sum(round(row.unreached * row.calls) for row in rows)
 
 
+def matching_rows(report: SimulationReport, rows: Iterable[Reach]) -> list[Reach]:
+    """Return a report's rows for the same services and zones as the rows of another run."""
+    wanted = {(row.service, row.zone) for row in rows}
+    return [row for row in report.reach if (row.service, row.zone) in wanted]
+
+
 def reach_findings(report: SimulationReport, *, whole: bool = False) -> list[str]:
     """Return what callers got, the worst first; long lists are shortened unless `whole`.
 
@@ -271,13 +278,27 @@ def unobserved_findings(report: SimulationReport) -> list[str]:
 
 
 def advice_findings(report: SimulationReport) -> list[str]:
-    """Return one sentence for each change that helps, and one for those that do not."""
+    """Return one sentence for each change that matters, and one for all others."""
     said = [
         f"With {each.change}: {_outcome(_worst(each.reach), report.duration)}"
         for each in report.advice
         if each.helps and each.reach
     ]
-    if useless := [each.change for each in report.advice if not each.helps]:
+    useless = []
+    for advice in report.advice:
+        if advice.helps:
+            continue
+        before, after = (
+            failed_calls(matching_rows(report, advice.reach)),
+            failed_calls(advice.reach),
+        )
+        # A count of random failures varies by about its square root.
+        if abs(after - before) <= sqrt(before):
+            useless.append(advice.change)
+        else:
+            effect = "did harm" if after > before else "helped only in part"
+            said.append(f"This {effect}: {advice.change} ({after:,} calls failed, not {before:,})")
+    if useless:
         said.append(f"This did not help: {'; '.join(useless)}")
     return said
 

@@ -5,9 +5,11 @@ from dataclasses import replace
 import pytest
 
 from gossamer.simulations import advise, simulate
+from gossamer.simulations.report import Advice, advice_findings
 from gossamer.simulations.scenario import (
     CrashAction,
     CutAction,
+    DisturbAction,
     Event,
     NamedService,
     Scenario,
@@ -113,3 +115,41 @@ def test_a_fallback_is_proposed_if_leases_ended_with_their_peer() -> None:
 
     assert (advice.change, advice.helps) == ('fallback = "all" for the leases of pay', True)
     assert not any(row.unreached for row in advice.reach)
+
+
+@pytest.mark.long
+def test_each_change_is_judged_alone_and_by_all_callers_that_it_affects() -> None:
+    """A short timeout fails the calls from dublin, which are only slow without it."""
+    slow = DisturbAction(who=("p0",), to=("p3",), lag_ms=550)
+    cut = CutAction(groups=(("p5",), ("p3",)))
+    scenario = replace(
+        SCENARIO,
+        duration=6.0,
+        callers=(replace(SCENARIO.callers[0], peers=("p0", "p5")),),
+        events=(Event(at=1, lasts=2, action=slow), Event(at=1, lasts=1.8, action=cut)),
+    )
+    original = simulate(scenario)
+    assert [row.zone for row in original.reach if row.unreached] == ["frankfurt"]
+
+    report = advise(scenario, original)
+
+    tried = {advice.change: advice for advice in report.advice}
+    assert tried.keys() >= {"a timeout of 1 s", "6 retries", "the policy peak-ewma"}
+    assert [row.zone for row in tried["a timeout of 1 s"].reach] == ["dublin", "frankfurt"]
+    assert "This did harm: a timeout of 1 s (" in "".join(advice_findings(report))
+
+
+@pytest.mark.long
+def test_a_verdict_follows_from_the_number_of_failed_calls() -> None:
+    report = simulate(replace(SCENARIO, duration=3.0))
+
+    def failing(count):
+        return [replace(report.reach[0], calls=1000, unreached=count / 1000)]
+
+    counts = {"a": 150, "b": 105, "c": 95, "d": 60}
+    advice = [Advice(change=name, helps=False, reach=failing(counts[name])) for name in counts]
+    assert advice_findings(replace(report, reach=failing(100), advice=advice)) == [
+        "This did harm: a (150 calls failed, not 100)",
+        "This helped only in part: d (60 calls failed, not 100)",
+        "This did not help: b; c",
+    ]

@@ -20,7 +20,7 @@ from gossamer.peers.model import parse_address
 from gossamer.simulations.scenario import REGION_LIMIT, REGISTRY, ZONE_LIMIT
 
 from ._mesh_facts import Gaps, Mesh, Peer, RoundTrip
-from ._scenario_writer import left_out, mesh_file
+from ._scenario_writer import NO_ZONE, left_out, mesh_file
 from ._service_reader import ServiceReader, is_local
 
 # Without zones, a group of members ends where the round trips from its first one become this many
@@ -28,6 +28,9 @@ from ._service_reader import ServiceReader, is_local
 _GAP, _GROUP_LEAST = 2.0, 0.005
 # The members of a zone from which round trips are estimated.
 _ORIGINS = 3
+_UNPLACED = (
+    f"the zones of the members in {NO_ZONE}, which fail with none of your zones, so give them one"
+)
 
 _Estimates = Callable[[str], Mapping[str, float]]
 
@@ -96,11 +99,13 @@ def _read_mesh(responses: Sequence[_Response]) -> Mesh:
     zones = {name: member["zone"] or "" for name, member in running.items()}
     estimates = cache(partial(_estimates, client))
     groups = {} if any(zones.values()) else _groups(sorted(zones, key=natural), info, estimates)
-    zones |= groups
     regions = _regions(client, gaps)
     ips = {name: parse_address(running[name]["address"], "address")[0] for name in running}
+    zones = _with_host_zones(zones | groups, ips)
+    if any(zones.values()):
+        gaps[_UNPLACED] += sorted((name for name in zones if not zones[name]), key=natural)
     peers = _peers(running, zones, _hosts(ips, zones, gaps), info, regions=regions, gaps=gaps)
-    reader = ServiceReader(client, running, ips, regions, gaps)
+    reader = ServiceReader(client, running, ips, zones, regions, gaps)
     return Mesh(
         profile=info["profile"],
         peers=peers,
@@ -141,6 +146,7 @@ def _peers(
             disk=bool(running[name].get("disk")),
             bridge=name in bridges,
             seed=running[name]["address"] in seeds,
+            zoneless=not running[name]["zone"],
         )
         for name in sorted(zones, key=natural)
     ]
@@ -155,12 +161,28 @@ def _round_trips(responses: Sequence[_Response], zones: Mapping[str, str]) -> li
     ]
 
 
+def _is_trial(ips: Mapping[str, str]) -> bool:
+    """Return whether all members share a loopback address; such a mesh stands for a deployment."""
+    first, *others = set(ips.values())
+    return len(ips) > 1 and not others and is_local(first)
+
+
+def _with_host_zones(zones: dict[str, str], ips: Mapping[str, str]) -> dict[str, str]:
+    """Put each member without a zone into that of its host, if the others there agree on one."""
+    if _is_trial(ips):
+        return zones
+    at_host = defaultdict[str, set[str]](set)
+    for name, zone in zones.items():
+        if zone:
+            at_host[ips[name]].add(zone)
+    agreed = {ip: zone for ip, (zone, *others) in at_host.items() if not others}
+    return {name: zone or agreed.get(ips[name], "") for name, zone in zones.items()}
+
+
 def _hosts(ips: Mapping[str, str], zones: Mapping[str, str], gaps: Gaps) -> dict[str, str]:
     """Return the host of each member, which is its IP address if possible."""
-    first, *others = set(ips.values())
-    if len(ips) > 1 and not others and is_local(first):
-        # A trial mesh on one machine stands for a deployment.
-        gaps["that all members share a loopback address; each counts as a host"].append(first)
+    if _is_trial(ips):
+        gaps["that all members share a loopback address; each counts as a host"] += ips.values()
         return dict.fromkeys(ips, "")
     zone_counts = Counter(ip for ip, _ in {(ip, zones[name]) for name, ip in ips.items()})
     split = sorted(ip for ip, count in zone_counts.items() if count > 1)

@@ -10,7 +10,7 @@ from gossamer.peers.model import Traffic
 
 
 class Peer(NamedTuple):
-    """A running member; its zone is empty if it has none."""
+    """A running member; its zone is empty if neither it nor its host has one."""
 
     name: str
     zone: str
@@ -19,6 +19,8 @@ class Peer(NamedTuple):
     disk: bool = False
     bridge: bool = False
     seed: bool = False
+    zoneless: bool = False
+    """Whether it announces no zone, so that `zone` is its host's, or an estimate."""
 
 
 class Kind(NamedTuple):

@@ -41,7 +41,7 @@ _SPREAD: Final = (1.2, 4.0)
 # Of a region that does not say it: its bridges, and the least number of its peers.
 _BRIDGES: Final = 2
 _PEERS: Final = 3
-_NO_ZONE: Final = "no-zone"
+NO_ZONE: Final = "no-zone"
 # In bytes: the longest name that replaces one, with room to make it unique.
 _LONGEST_NAME: Final = 50
 # In seconds: a round trip inside a zone.
@@ -111,6 +111,12 @@ def left_out(mesh: Mesh) -> list[str]:
     ]
     if any(kind.lease for service in mesh.services for kind in service.instances):
         said.append("the other peers that get the heartbeats of leases; name them as fallback")
+    placed = sum(peer.zoneless for peer in mesh.peers if peer.zone)
+    if placed and not mesh.has_groups:
+        said.append(
+            f"that real drains and prefer_zone miss {number(placed, 'member')} whose zone is only"
+            " known from the host"
+        )
     if mesh.keys > _KEYS:
         said.append(f"all but {_KEYS} of {mesh.keys:,} keys")
     if (zones := len({peer.zone for peer in mesh.peers})) > ZONE_LIMIT:
@@ -451,7 +457,7 @@ def _named(
             new = "".join(filter(str.isprintable, name.replace("/", ".")))
             if not fits(new) or new in reserved or len(new.encode()) > _LONGEST_NAME:
                 new = f"{prefix}{new}".encode()[:_LONGEST_NAME].decode("utf-8", "ignore").strip()
-            new = new if name else _NO_ZONE
+            new = new if name else NO_ZONE
             # Hundreds of long names can have the same beginning.
             tries = chain((new, f"{new}-"), (f"{new}-{count}" for count in range(2, 10**6)))
             taken = {*found.values(), *reserved}

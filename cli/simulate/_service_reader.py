@@ -38,13 +38,15 @@ class ServiceReader:
         client: PeerClient,
         members: Mapping[str, Json],
         ips: Mapping[str, str],
+        zones: Mapping[str, str],
         regions: Sequence[Json],
         gaps: Gaps,
     ) -> None:
-        """`members` and `ips` have the running members; the local region is the first."""
+        """`members`, `ips` and `zones` have the running members; the local region is the first."""
         self._client = client
         self._members = members
         self._ips = ips
+        self._zones = zones
         self._member_at = {ip: name for name, ip in ips.items()}
         self._has_zones = any(member["zone"] for member in members.values())
         self._gaps = gaps
@@ -128,18 +130,17 @@ class ServiceReader:
     def _zone(self, name: str, instance: Json, member: str, *, external: bool) -> str:
         """Return the zone of an external instance; empty for others, and if it is unknown."""
         zone: str = instance["zone"] or ""
-        is_members = zone == self._members[member]["zone"]
         if not zone:
             return ""
         if not (external and self._has_zones):
-            if not is_members:
+            if zone != self._zones[member]:
                 self._gaps["zones of instances that differ from their member's"].append(name)
             return ""
         if instance.get("zone_from"):
             self._gaps[_INHERITED_ZONES].append(name)
             return ""
         # Older records do not say that a zone is inherited, and they outlive an upgrade.
-        if is_members:
+        if zone == self._members[member]["zone"]:
             self._gaps[_DOUBTFUL_ZONES].append(name)
         return zone
 
@@ -171,7 +172,7 @@ class ServiceReader:
 
     def _redundancy(self, places: Sequence[tuple[str, bool]]) -> tuple[int, int]:
         members = {member for member, _ in places if member in self._members}
-        zones = {self._members[member]["zone"] for member in members}
+        zones = {self._zones[member] for member in members}
         return len(zones), len({self._ips[member] for member in members})
 
     def _place(self, name: str, instance: Json) -> tuple[str, bool]:

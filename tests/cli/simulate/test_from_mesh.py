@@ -196,6 +196,39 @@ def test_a_single_host_outside_the_mesh_is_named(described, hosts, is_named):
     assert {item.host for item in scenario.services} == {"10.0.0.8" if is_named else ""}
 
 
+def members_at(**places):
+    members = [
+        {"name": name, "address": f"{ip}:7", "zone": zone, "status": "alive", "rtt": 0}
+        for name, (ip, zone) in places.items()
+    ]
+    return {"/v1/members": {"members": members}}
+
+
+@pytest.mark.long
+def test_a_zone_fails_with_the_members_without_a_zone_on_its_hosts(described, tmp_path):
+    members = members_at(a=("10.0.0.1", None), b=("10.0.0.1", "east"), c=("10.0.0.2", "west"))
+    scenario = described([{}], members)
+
+    assert Layout(scenario).on_host == {"10.0.0.1": [0, 1], "10.0.0.2": [2]}
+    assert "real drains and prefer_zone miss 1 member " in scenario.left_out
+    mesh = "--mesh", str(tmp_path / "mine.toml"), "--set", "zone=east", "--no-advise"
+    assert "db is down for west" in gossamer("simulate", "zone-loss", *mesh).out
+
+
+@pytest.mark.parametrize(
+    "ips",
+    [
+        pytest.param(["172.17.0.2", "10.0.0.1", "10.0.0.2"], id="own address"),
+        pytest.param(["10.0.0.1"] * 3, id="host in two zones"),
+        pytest.param(["127.0.0.1"] * 3, id="trial on loopback"),
+    ],
+)
+def test_a_member_whose_host_has_no_single_zone_is_named(described, ips):
+    scenario = described([], members_at(a=(ips[0], None), b=(ips[1], "east"), c=(ips[2], "west")))
+    assert Layout(scenario).zones == ["east", "west", "no-zone"]
+    assert "so give them one (a)" in scenario.left_out
+
+
 def test_external_instances_keep_their_zones(described):
     instances = [{"address": "10.0.0.9", "ttl": 30, "zone": zone} for zone in ("z", "all")]
     scenario = described(instances)

@@ -31,7 +31,13 @@ from gossamer.cli.common.suggestions import suggest
 from gossamer.peers.inputs import Json, routes
 
 from .lookup import INSTANCE, note_doubt, text
-from .selectors import explain_no_match, find_instances, refuse_member_as_host, search
+from .selectors import (
+    explain_no_match,
+    find_instances,
+    find_zoneless,
+    refuse_member_as_host,
+    search,
+)
 
 # The peer reads every instance for these requests.
 _TIMEOUT = 60.0
@@ -128,6 +134,10 @@ def _drain(
     result = _ask_drains(client, line, body)
     if not result["instances"]:
         result["warning"] = explain_no_match(client, *next(iter(selector.items())))
+    if "zone" in selector:
+        result["zoneless"] = None
+        with suppress(click.ClickException):  # the drain is made, and must not look like a failure
+            result["zoneless"] = find_zoneless(client, selector["zone"])
     if as_json:
         print_json(result)
         return
@@ -135,6 +145,7 @@ def _drain(
     _show_services(result)
     if "warning" in result:
         note(f"Warning: {result['warning']}")
+    _note_zoneless(result.get("zoneless", []))
     if outdated := result["outdated_members"]:
         note(f"Too old to obey the drain, so their callers ignore it: {_some(outdated)}.")
     note_doubt(client.ask(routes.INFO))
@@ -172,6 +183,19 @@ def _note_neighbors(client: PeerClient) -> None:
                 f"This does not cover other members on its host ({_some(neighbors)}); for all,"
                 f" use --host {host.strip('[]')}."
             )
+
+
+def _note_zoneless(instances: list[Json] | None) -> None:
+    if instances is None:
+        note("Warning: could not check for instances without a zone, which stay UP.")
+    elif instances:
+        count = number(len(instances), "instance")
+        note(f"Warning: this leaves {count} without a zone UP on the zone's hosts:")
+        for instance in instances[:_NAMED]:
+            note(f"  {instance['service']}: {instance['id']} at {instance['address']}")
+        if instances[_NAMED:]:
+            note(f"  and {len(instances) - _NAMED:,} more; --json lists all")
+        note("Drain each of these addresses with --host.")
 
 
 def _some(names: list[str]) -> str:

@@ -60,6 +60,35 @@ def search(client: PeerClient, filters: Mapping[str, str]) -> Json:
             return {"instances": list(rows.values()), **doubt}
 
 
+def find_zoneless(client: PeerClient, zone: str) -> list[Json]:
+    """Return the `UP` instances without a zone on a zone's hosts, which its drain does not cover.
+
+    A host is in the zone if one of its members is, or an instance that was given that zone.
+    """
+    from gossamer.peers.model import is_loopback, one_name, parse_address
+
+    zone = one_name(zone)
+    members = client.ask(routes.MEMBERS)["members"]
+    ips = {member["name"]: parse_address(member["address"], "address")[0] for member in members}
+    member_ips = set(ips.values())
+
+    def host_of(instance: Json) -> str:
+        ip: str = instance.get("ip") or instance["address"]
+        # At an unknown address, one that ends with its owner probably runs beside it.
+        is_beside_owner = is_loopback(ip) or not (instance["ttl"] or instance.get("permanent"))
+        return ips.get(instance["owner"], ip) if is_beside_owner and ip not in member_ips else ip
+
+    instances = search(client, {})["instances"]
+    hosts = {ips[member["name"]] for member in members if one_name(member["zone"]) == zone}
+    hosts |= {
+        row.get("ip") or row["address"]
+        for row in instances
+        if row["zone"] == zone and not row.get("zone_from")
+    }
+    zoneless = (row for row in instances if row["status"] == "UP" and not row["zone"])
+    return [row for row in zoneless if host_of(row) in hosts]
+
+
 def refuse_member_as_host(client: PeerClient, host: str) -> None:
     """Raise `UserError` if a host matches nothing, but is the name of a member with instances."""
     for member in client.ask(routes.MEMBERS)["members"]:

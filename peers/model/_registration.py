@@ -294,7 +294,8 @@ class ChangedFields(_Values, total=False):
 # `registry/writes/_record_builder.py`.
 # Add it with a default at the end of `RecordExtensions` (`records/_extensions.py`), and as a
 # property of `Record`, since the 14 items before are frozen; then to `Instance`, `InstanceJson`
-# and `REGISTERED_FIELDS`. The tests in `test_fields.py` find the comparisons that lack it.
+# and `REGISTERED_FIELDS`, and at the end of an instance's row in `regions/_format.py`.
+# The tests in `test_fields.py` find the comparisons, commands and formats that lack it.
 class RegistrationFields(_Values, total=False):
     """The keyword arguments of methods such as `peer.register("orders", port=8080)`.
 

@@ -1,17 +1,22 @@
-"""A change of any one field of a registration is noticed everywhere.
+"""A change of any one field of a registration is noticed everywhere, and no path drops it.
 
-Hot paths compare fields by hand; these tests fail if one of them lacks a field.
+Hot paths compare fields by hand, and formats list them; these tests fail if one lacks a field.
 """
 
 from dataclasses import fields, replace
 
 import pytest
 import trio
-from virtual.whole_peers import open_town
+from real.command_line import gossamer, spawn
+from virtual.whole_peers import open_town, until
+from virtual.whole_regions import open_regions
 
+from gossamer import PeerConfig, run_in_thread
 from gossamer.cli.commands.watch import _fields as changed_in_watch_command
+from gossamer.cli.exec.command import exec_command
 from gossamer.peers import Registration
 from gossamer.peers.inputs import REGISTERED_FIELDS
+from gossamer.simulations.scenario import toml_lines
 
 ORIGINAL = Registration(
     service="orders", id="1", address="orders.example", ip="10.1.0.1", port=80, source="http"
@@ -78,3 +83,91 @@ async def test_a_change_reaches_watches_histories_and_the_disk(autojump_clock, t
 
         restarted = await town.start(1, data_dir=tmp_path)
         assert getattr(restarted.find("orders", "1"), name) == value
+
+
+# Each path carries all fields, except those that its test omits on purpose.
+
+
+def values_without(*omitted):
+    return {name: value for name, value in NEW_VALUES.items() if name not in omitted}
+
+
+def values_of(instance, names):
+    return {name: getattr(instance, name) for name in names}
+
+
+@pytest.fixture
+def peer(tmp_path):
+    config = PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0", data_dir=tmp_path / "data")
+    with run_in_thread(config) as running:
+        yield running
+
+
+@pytest.mark.sockets
+def test_a_snapshot_registers_every_field_again(peer, tmp_path):
+    """See `_body` in `cli/commands/snapshot_instances.py`."""
+    values = values_without("ttl")  # it has only permanent instances
+    file, http = str(tmp_path / "snapshot"), peer.info().http_address
+    peer.register_or_replace(replace(ORIGINAL, **values))
+    peer.secure(durable=True)
+    assert gossamer("snapshot", "save", file, "--data-dir", str(tmp_path / "data")).code == 0
+    peer.deregister("orders", "1")
+
+    assert gossamer("register", "orders", "--snapshot", file, http=http).out == "1\n"
+
+    assert values_of(peer.find("orders", "1"), values) == values
+
+
+@pytest.mark.long
+async def test_other_regions_get_every_field(autojump_clock):
+    """See `instance_body` and `read_instance` in `peers/state/regions/_format.py`."""
+    values = values_without("region_address")  # it replaces the address and the port
+    async with open_regions(eu=1, us=1) as world:
+        [eu], [us] = world["eu"], world["us"]
+        for name, value in NEW_VALUES.items():
+            us.register_or_replace(replace(ORIGINAL, service=name, **{name: value}))
+        await trio.sleep(5)
+        remote = {name: eu.lookup(name, region="us", all=True)[0] for name in NEW_VALUES}
+
+    assert {name: getattr(remote[name], name) for name in values} == values
+    assert remote["region_address"].netloc == NEW_VALUES["region_address"]
+
+
+# The instance of a command or a file lives as long as that does, its checks decide its status, and
+# its peer resolves its address.
+NOT_DECLARED = {"ttl", "permanent", "status", "ip", *INTERNAL}
+
+
+def option_values(value):
+    if isinstance(value, dict):
+        return [f"{key}={item}" for key, item in value.items()]
+    return value if isinstance(value, tuple) else [value]
+
+
+@pytest.mark.processes
+@pytest.mark.sockets
+def test_exec_registers_every_field(peer):
+    """See `_OF_INSTANCE` in `cli/exec/command.py`."""
+    values = values_without(*NOT_DECLARED) | {"address": "127.0.0.2"}  # needs no DNS
+    flags = {option.name: option.opts[0] for option in exec_command.params}
+    options = [f"{flags[name]}={text}" for name in values for text in option_values(values[name])]
+    http = peer.info().http_address
+    with spawn("exec", "orders", "--http", http, *options, "--", "sleep", "600") as process:
+        try:
+            [instance] = peer.wait_for("orders", timeout=60)
+        finally:
+            process.terminate()
+
+    assert values_of(instance, values) == values
+
+
+@pytest.mark.long
+async def test_a_service_file_registers_every_field(autojump_clock, tmp_path):
+    """See `_CHECKS` in `peers/runtime/sources/files/_reading.py`."""
+    values = values_without(*NOT_DECLARED)
+    lines = ["[[service]]", *toml_lines({"name": "orders", **values})]
+    (tmp_path / "orders.toml").write_text("\n".join(lines))
+    async with open_town() as town:
+        owner = await town.start(1, services_dir=tmp_path)
+        await until(lambda: owner.lookup("orders"), 10)
+        assert values_of(owner.lookup("orders")[0], values) == values

@@ -53,6 +53,8 @@ _REPORT_EVERY = 60.0
 # In seconds, until a returned value has reached all peers. Then the first peer handles it, and
 # each further one a second later, if it is still there.
 _RETURNED_FOR = 1.0
+# In seconds. Peers that start within this time are still learning their keys from each other.
+_COLD_START = 600.0
 DECIDED_MOST = 8192
 """The number of requests for compare-and-set whose writes a peer remembers."""
 
@@ -85,6 +87,7 @@ class KeyReplica:
     ) -> None:
         self._mesh = mesh
         self._notify = notify
+        self._began = now
         self.ephemeral = EphemeralKeys(registry)
         # The index starts at the time, so that an index of an earlier life is never valid.
         self.keyspace = Keyspace(int(wall() * 1000), self.ephemeral, quarantine)
@@ -219,8 +222,10 @@ class KeyReplica:
     def _may_be_deleted(self, owner: str, write: Write) -> bool:
         """Whether a write is from the disk of a peer that may have missed its deletion."""
         member = self._mesh.members.get(owner)
-        is_old = write.written_ms <= self.keyspace.forgotten_ms
-        return is_old and member is not None and write.written_ms < member.born
+        if member is None or write.written_ms > self.keyspace.forgotten_ms:
+            return False
+        # An unknown key suggests a deletion only if this peer had all keys when the owner started.
+        return member.born > max(write.written_ms, self._mesh.clock.time(self._began + _COLD_START))
 
     def _end_returned(self, now: float) -> None:
         """Turn returned values into conflicts if their deletions may have been dropped early."""

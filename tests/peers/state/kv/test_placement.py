@@ -218,7 +218,10 @@ def test_a_deletion_without_room_is_forgotten_when_no_part_can_have_an_older_val
     assert bool(store.kv.history("key")) == bool(keeper)
 
 
-@pytest.mark.parametrize(("born", "written", "is_conflict"), [(9, 0, 1), (0, 0, 0), (9, 1, 0)])
+@pytest.mark.parametrize(
+    ("born", "written", "is_conflict"),
+    [(601, 0, 1), (601, 1, 0), (599, 0, 0), (9 - 2 * HOUR, 0, 0), (-2 * HOUR, 0, 0)],
+)
 def test_a_value_from_a_disk_is_a_conflict_if_its_deletion_may_have_been_forgotten(
     born, written, is_conflict
 ):
@@ -226,9 +229,9 @@ def test_a_value_from_a_disk_is_a_conflict_if_its_deletion_may_have_been_forgott
     store.receive("b", deletion)
     fill(store)
     lose(store, deletion, "withdrawn")
-    store.run(10)
+    store.run(610)
     store.core.publish_all({f"x\n{number}": None for number in range(9)}, store.now)
-    store.add("c", born=START - 2 * HOUR + born, has_disk=True)
+    store.add("c", born=START + born, has_disk=True)
     at = START - 2 * HOUR + written
     store.receive("b", records_of("known", at - 1))
     store.receive("c", records_of("known", at) | records_of("key", at))

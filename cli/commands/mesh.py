@@ -257,6 +257,8 @@ def forget(
 
     They are listed as left for another minute. Live members cannot be removed. A member that never
     responded is probed once more, and stays if it responds.
+
+    The command waits up to 8 s until live members hold their KV entries, and warns if they do not.
     """
     if bool(members) == (dead or never_heard):
         raise click.UsageError("Give either names of members, or --dead or --never-heard.")
@@ -265,20 +267,23 @@ def forget(
             f"The name of a member is empty; '{suggest('members')}' lists the names."
         )
     client = PeerClient(peer)
-    forgotten = 0
+    results = []
     refused: list[click.ClickException] = []
     if members:
         for name in dict.fromkeys(members):
             try:
-                forgotten += client.ask(routes.forget(name))["forgotten"]
+                results.append(client.ask(routes.forget(name)))
             except (UserError, NegativeAnswer) as error:
                 refused.append(error)
     else:
-        forgotten = client.ask(routes.forget(dead=dead, never_heard=never_heard))["forgotten"]
+        results.append(client.ask(routes.forget(dead=dead, never_heard=never_heard)))
+    forgotten = sum(result["forgotten"] for result in results)
     if as_json:
         print_json({"forgotten": forgotten})
     elif forgotten or not refused:
         say(f"Members removed from the mesh: {forgotten}.")
+    if results and "warning" in results[-1]:  # each wait covers the earlier members too
+        note(f"Warning: {results[-1]['warning']}.")
     for each in refused[:-1]:
         note(tidy(each.format_message()))
     if refused:

@@ -8,6 +8,8 @@ import re
 import zlib
 from collections.abc import Iterable
 
+from gossamer.gossip import is_generated_name
+
 WORKERS_QUERY = "gossamer.workers"
 """The query to which a keeper responds with the names of its workers' peers."""
 
@@ -28,6 +30,11 @@ def server_of(member: str) -> str | None:
     """Return the name of the server whose keeper a member is; None for other members."""
     match = _NAME.fullmatch(member)
     return match[1] if match else None
+
+
+def is_name_of_one_run(member: str) -> bool:
+    """Whether a member's next run will have another name, as workers and keepers do."""
+    return is_generated_name(member) or server_of(member) is not None
 
 
 def encode_workers(names: Iterable[str]) -> bytes:

@@ -21,6 +21,7 @@ from gossamer.peers.state.records import (
     KEY_NOTICE,
     KEY_VALUES,
     KEYS_RECORD,
+    NO_PEER,
     OF_REGIONS,
     Family,
     Ignored,
@@ -215,6 +216,15 @@ class PeerState:
             return False
         awaits_disk = any(reason.code == KEYS_ON_DISK for reason in self._gossip.reasons)
         return self.registry.readiness.joined and not (awaits_disk or self.kv.is_restoring())
+
+    def has_stranded(self) -> bool:
+        """Whether keys or permanent instances of a dropped part may be in no other one yet."""
+        registry, store, parts = self.registry, self.kv.started, self._gossip.parts
+        return (
+            (store is not None and store.has_stranded)
+            or registry.permanents.awaits_handover(NO_PEER)
+            or any(name not in parts and registry.is_reading(name) for name in self._gossip.members)
+        )
 
     def _awaits_handover(self, owner: str, now: float) -> bool:
         store = self.kv.started

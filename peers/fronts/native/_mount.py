@@ -34,7 +34,7 @@ from ._event_summary import SummaryRoutes
 from ._events import EventRoutes
 from ._health_routes import HealthRoutes
 from ._instance_routes import InstanceRoutes
-from ._operator_routes import OperatorRoutes
+from ._operator_routes import FinishForget, OperatorRoutes
 from ._overview import OverviewRoutes
 from ._query_routes import query_route
 from ._read_routes import ReadRoutes
@@ -69,11 +69,13 @@ class NativeMount:
         settings: Settings | None = None,
         kv: KeyValueAccess | None = None,
         given_up_regions: Callable[[], list[str]] = list,
+        finish_forget: FinishForget | None = None,
     ) -> None:
         """`settings` adds the routes for reloads, and the unguarded `kv` those for drains."""
         self._settings = settings
         self._kv = kv
         self._given_up_regions = given_up_regions
+        self._finish_forget = finish_forget
         self._operator = operator
         self._limits = limits
         self._description = ApiDescription()
@@ -92,7 +94,7 @@ class NativeMount:
             *SummaryRoutes(catalog).routes(),
             *(_only_here(each, catalog) for each in InstanceRoutes(catalog).routes()),
             *(_only_here(each, catalog) for each in Batch(catalog).routes()),
-            *OperatorRoutes(catalog, operator).routes(),
+            *OperatorRoutes(catalog, operator, self._finish_forget).routes(),
             *HealthRoutes(catalog.condition).routes(),
             *(settings_routes(self._settings) if self._settings else ()),
             *(() if self._kv is None else DrainRoutes(catalog, self._kv).routes()),

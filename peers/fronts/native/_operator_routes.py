@@ -1,7 +1,8 @@
 """Routes for operators of a peer."""
 
+from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Annotated, Literal, TypedDict
+from typing import Annotated, Literal, NotRequired, TypedDict
 
 from gossamer.peers.model import (
     REASON_LENGTH,
@@ -30,6 +31,9 @@ from gossamer.peers.system.http import (
 
 from ._drain_impact import ImpactJson, measure_impact
 
+FinishForget = Callable[[], Awaitable[str | None]]
+"""Waits until live members hold the data of forgotten ones; returns a warning if they do not."""
+
 
 class DroppedJson(TypedDict):
     """How many instances were dropped."""
@@ -41,6 +45,7 @@ class ForgottenJson(TypedDict):
     """How many members were forgotten."""
 
     forgotten: int
+    warning: NotRequired[Annotated[str, "Present if live members do not hold all their data yet."]]
 
 
 class NamesJson(TypedDict):
@@ -86,9 +91,12 @@ class LeavingJson(TypedDict):
 class OperatorRoutes:
     """Joining, leaving, accepting a loss, and forgetting members."""
 
-    def __init__(self, catalog: Catalog, operator: Operator) -> None:
+    def __init__(
+        self, catalog: Catalog, operator: Operator, finish_forget: FinishForget | None
+    ) -> None:
         self._catalog = catalog
         self._operator = operator
+        self._finish_forget = finish_forget
 
     def routes(self) -> list[Route]:
         """Return the routes."""
@@ -194,19 +202,26 @@ class OperatorRoutes:
         state = self._operator.info().maintenance
         return {"maintenance": None if state is None else state.to_json()}
 
-    def _forget(self, request: Request) -> Response:
+    def _forget(self, request: Request) -> Pending:
         """Make all peers forget a member that is gone."""
-        return json_response({"forgotten": self._operator.forget(request.parameters["name"])})
+        return self._after_takeover(self._operator.forget(request.parameters["name"]))
 
-    def _forget_all(self, request: Request) -> Response:
+    def _forget_all(self, request: Request) -> Pending:
         """Make all peers forget the members that are gone."""
         query = request.arguments
         dead, never_heard = (read_flag(query, each) for each in ("dead", "never_heard"))
         if not dead and not never_heard:
             raise HttpError(400, "Name a member, as in /v1/members/NAME, or add ?dead=true.")
-        return json_response(
-            {"forgotten": self._operator.forget(dead=dead, never_heard=never_heard)}
-        )
+        return self._after_takeover(self._operator.forget(dead=dead, never_heard=never_heard))
+
+    def _after_takeover(self, forgotten: int) -> Pending:
+        async def respond() -> Response:
+            result: ForgottenJson = {"forgotten": forgotten}
+            if self._finish_forget is not None and (warning := await self._finish_forget()):
+                result["warning"] = warning
+            return json_response(result)
+
+        return Pending(respond, abandoned=False)
 
     def _join(self, request: Request) -> Pending:
         """Join through more seeds; return their addresses."""

@@ -23,8 +23,7 @@ from gossamer.gossip import (
     frozen,
     key_label,
 )
-from gossamer.peers.model import is_generated_name
-from gossamer.peers.model.keepers import server_of
+from gossamer.peers.model.keepers import is_name_of_one_run
 from gossamer.peers.state.records import FORM, KEYS_RECORD, RecordUnknown
 
 from ._signed_key_orders import KeyDecisions, Named, named, parse_decisions
@@ -202,7 +201,7 @@ class KeysOfOthers:
             return True
         # A member that merely fell silent may still run behind a partition.
         has_ended = member.status is Status.LEFT or member.definite
-        return has_ended and (is_generated_name(member.name) or server_of(member.name) is not None)
+        return has_ended and is_name_of_one_run(member.name)
 
     def _record_of(self, member: Member) -> KeyRecord | None:
         part = self._mesh.parts.get(member.name)

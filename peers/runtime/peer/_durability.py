@@ -18,6 +18,7 @@ from gossamer.peers.model import (
     Unavailable,
     check_grace,
 )
+from gossamer.peers.state.assembly import PeerState
 from gossamer.peers.state.registry import Registry
 from gossamer.peers.system.log import logger
 
@@ -79,6 +80,44 @@ async def wait_for_all(gossip: Gossip, life: Lifecycle) -> None:
                 await life.datagram()
     finally:
         receipt.cancelled = True
+
+
+# In seconds; both together are shorter than the timeout of clients.
+_TAKEOVER_WITHIN, _SPREAD_WITHIN = 7.0, 1.0
+# In seconds: half of the time that a peer has before it leaves.
+_TAKEOVER_AT_LEAVE = 1.0
+_TAKEOVER_POLL = 0.05
+_NOT_TAKEN_OVER = (
+    "some keys or permanent instances of forgotten members are still only in the peers' memory:"
+    " do not restart peers or rely on a snapshot for another minute, nor while a peer reports"
+    " keys-without-room"
+)
+
+
+async def _poll_while(is_pending: Callable[[], object], seconds: float) -> None:
+    with trio.move_on_after(seconds):
+        while is_pending():  # noqa: ASYNC110 - the end of a takeover raises no event
+            await trio.sleep(_TAKEOVER_POLL)
+
+
+async def finish_takeover(state: PeerState) -> None:
+    """Let a takeover end before a peer leaves, since its disk stores only what is in a part."""
+    await _poll_while(state.has_stranded, _TAKEOVER_AT_LEAVE)
+
+
+async def finish_forget(gossip: Gossip, state: PeerState, life: Lifecycle) -> str | None:
+    """Wait until live members hold the data of forgotten ones; return a warning if they do not."""
+    # The core removes members in batches, so their parts may still be there.
+    await _poll_while(
+        lambda: state.has_stranded() or gossip.statistics()["removals"], _TAKEOVER_WITHIN
+    )
+    if state.has_stranded():
+        logger.warning(_NOT_TAKEN_OVER, extra={"peer": gossip.name})
+        return _NOT_TAKEN_OVER
+    if state.kv.has_own or state.registry.permanents.has_own:
+        with trio.move_on_after(_SPREAD_WITHIN):  # the next snapshot may be another peer's
+            await wait_for_all(gossip, life)
+    return None
 
 
 # In seconds; shorter than the timeout of clients, so that they learn that the change was made.

@@ -31,6 +31,7 @@ from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import installation, open_listeners
 
 from ._bind_errors import bind_error
+from ._durability import finish_forget
 from ._peer import Fronts, Peer
 
 if TYPE_CHECKING:
@@ -80,6 +81,7 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
             settings=peer._fronts.settings,
             kv=peer.kv,
             given_up_regions=partial(_given_up_regions, peer),
+            finish_forget=partial(finish_forget, peer._gossip, peer._state, peer._life),
         ),
         KeyValueMount(access.guard_keys(peer.kv), peer._life.group_commit),
         FollowMount(

@@ -28,7 +28,7 @@ from gossamer.peers.state.assembly import PeerState
 from gossamer.peers.state.history import ConvergenceHistory, CountPoint, EventLog, ServiceCounts
 
 from ._broadcasts import Broadcasting
-from ._durability import hand_over, securing
+from ._durability import finish_takeover, hand_over, securing
 from ._info import CAS_REFUSED, KEYS, each_member, identity, region_metrics, report
 from ._key_values import KeyValues
 from ._lazy_checks import LazyChecks
@@ -157,6 +157,8 @@ class Peer(Lookups, Actions, Broadcasting):
 
     # Keys and permanent instances that no other peer has yet would end with this one.
     async def _hand_over(self) -> None:
+        if self._life.disk is not None:
+            await finish_takeover(self._state)
         if self._kv.has_own or self._registry.permanents.has_own:
             await hand_over(self._gossip, self._life)
 

@@ -4,6 +4,8 @@ A write stays in the part of the peer that made it, as long as that peer lives.
 When the peer has left, or has been dead for a minute, another one copies the record into its own
 part, with the same key and bytes.
 `Succession` says which one.
+Newcomers, disks and snapshots get only what is in a part. So the wait ends if the part is dropped,
+as by `forget`, and a disk does not wait for a writer whose next run has another name.
 If several living peers have a write, such as after a partition, all but the first withdraw it.
 A peer that has a write also has its chunks, even if other peers have the same chunks for an equal
 value. So if a peer confirmed a write as durable, its own disk has the whole value.
@@ -18,7 +20,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import nullcontext
 from math import inf
 
-from gossamer.gossip import Capacity, RecordTooLarge, Status
+from gossamer.gossip import Capacity, Member, RecordTooLarge, Status
+from gossamer.peers.model.keepers import is_name_of_one_run
 from gossamer.peers.state.records import (
     KEY_VALUES,
     Deadlines,
@@ -85,6 +88,8 @@ class Placement:
         self._succession = Succession(mesh)
         # Live records that are in no living peer's part, and for which this peer has no room.
         self._unplaced: dict[str, None] = {}
+        # Current writes of dropped parts, until a living peer has them.
+        self._stranded: set[str] = set()
         self._reported = 0
         self._merged_at = -inf
         self.adopted = 0
@@ -98,6 +103,15 @@ class Placement:
     def has_holder(self, record: str, by: str | None = None) -> bool:
         """Whether any peer has a record in its part, or the peer `by`."""
         return record in self._holders if by is None else by in self._holders.get(record, ())
+
+    def has_living_holder(self, record: str) -> bool:
+        """Whether a peer that runs, or that this peer's disk expects back, has a record."""
+        return any(map(self._is_living, self._holders.get(record, ())))
+
+    @property
+    def has_stranded(self) -> bool:
+        """Whether a dropped part had a current value or a deletion that no live peer holds yet."""
+        return bool(self._stranded)
 
     def is_unshared(self, record: str) -> bool:
         """Whether a record is needed, and in no part that the mesh has."""
@@ -148,7 +162,8 @@ class Placement:
                 )
             if self.eviction.is_crowded(now) or self._keyspace.size > self._most_bytes:
                 self._since = min(self._since, now)
-        if record in self._unplaced or (holders and self._mesh.name in self._holders[record]):
+        is_awaited = record in self._unplaced or record in self._stranded
+        if is_awaited or (holders and self._mesh.name in self._holders[record]):
             self.check_soon(record, now)
 
     def remove_holder(self, owner: str, record: str, now: float) -> None:
@@ -160,6 +175,19 @@ class Placement:
                 self._history_records.discard(record)
             for chunk in self._chunks_of(record):
                 self.check_soon(chunk, now)
+        elif owner not in self._mesh.parts and not self._is_living(owner):
+            self._end_wait(record, now)
+
+    def _end_wait(self, record: str, now: float) -> None:
+        """Start the takeover of a record whose part was dropped."""
+        if self.has_living_holder(record) or family_of(record) == CHUNKS:
+            return  # chunks move with their writes
+        delay = _STAND_IN_DELAY * self.place(record, now)
+        if self._is_earlier(record):
+            delay += _STAND_IN_DELAY  # ahead of its successor, it would pass for the current value
+        else:
+            self._stranded.add(record)
+        self._later.set(record, now + delay)
 
     def check_soon(self, record: str, now: float) -> None:
         """Check a record in the next turn: its holders, and whether it is still needed."""
@@ -240,6 +268,7 @@ class Placement:
         self._forget(record, now)
 
     def _forget(self, record: str, now: float) -> None:
+        self._stranded.discard(record)
         for gone in self._keyspace.forget(record, self._mesh.clock.time(now)):
             self.check_soon(gone, now)
 
@@ -263,6 +292,7 @@ class Placement:
         living = {name for name in holders if self._is_living(name)}
         if data is None or living:
             self._unplaced.pop(record, None)
+            self._stranded.discard(record)
         if data is None:
             if me in holders and record in self._later and family_of(record) == CHUNKS:
                 return  # it is on offer
@@ -391,15 +421,20 @@ class Placement:
             " another peer, or delete keys",
         )
 
-    def _is_living(self, name: str) -> bool:
+    def _member(self, name: str) -> Member | None:
+        """Return a member, unless only this peer's disk knows it, and it cannot return."""
         member = self._mesh.members.get(name)
+        return None if isinstance(member, MemberFromDisk) and is_name_of_one_run(name) else member
+
+    def _is_living(self, name: str) -> bool:
+        member = self._member(name)
         return name == self._mesh.name or (member is not None and member.status.living)
 
     def _gone_since(self, holders: Iterable[str], now: float) -> float:
         """Return the time from which another peer may take records that only these peers have."""
         times = [now + RETURN_FOR]
         for name in holders:
-            member = self._mesh.members.get(name)
+            member = self._member(name)
             if member is not None:
                 has_left = member.status is Status.LEFT
                 times.append(member.since + (LEFT_FOR if has_left else DEAD_FOR))

@@ -121,6 +121,11 @@ class KeyValueStore:
         return self._placement.awaits_handover(owner)
 
     @property
+    def has_stranded(self) -> bool:
+        """Whether a dropped part had keys or deletions that no live peer holds yet."""
+        return self._placement.has_stranded
+
+    @property
     def has_own(self) -> bool:
         """Whether this peer's part has records of the store."""
         return self._placement.has_own

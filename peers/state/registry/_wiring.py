@@ -342,7 +342,7 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
             if type(event) is MemberReturned:
                 inside.readiness.returned(event.member, now)
             elif type(event) is MemberLeft:
-                inside.heartbeats.owner_left(event.member.name, now)
+                _member_left(inside, event, now)
             name = _member_of(event)
             if name is not None:
                 # Even if this fails, the view must update the member's instances.
@@ -411,6 +411,13 @@ def _inherit_losses(inside: RegistryObjects, event: Joined | LossInherited, now:
     for name in inside.preservation.inherit(members, now, is_cut_off=is_cut_off):
         inside.acceptances.lost(name, now)
         inside.view.reader.member_changed(name, now)  # its part may have come before its death
+
+
+def _member_left(inside: RegistryObjects, event: MemberLeft, now: float) -> None:
+    inside.heartbeats.owner_left(event.member.name, now)
+    if event.by:  # an operator has forgotten it, and its part is dropped
+        for queue in inside.queues:
+            inside.quarantine.attempt("registry", queue.inherit_now, event.member.name, now)
 
 
 def _accept_replacement(inside: RegistryObjects, now: float) -> None:

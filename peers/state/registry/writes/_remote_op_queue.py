@@ -57,6 +57,8 @@ _SETTLE = 10.0
 _INHERIT_AFTER = 5.0
 # In seconds, after there was no room for a departed writer's remote ops.
 _RETRY_INHERIT = 60.0
+# The peers that copy the remote ops of a forgotten writer, in case some of them are gone too.
+_HEIRS = 3
 _DAY_MS = 24 * 3600 * 1000
 
 
@@ -185,6 +187,11 @@ class RemoteOpQueue:
             self._turns.discard(owner)
         elif owner not in self._gone_writers and owner not in self._turns:
             self._gone_writers.set(owner, now + _INHERIT_AFTER)
+
+    def inherit_now(self, writer: str, now: float) -> None:
+        """Copy the pending remote ops of a forgotten writer, before the view drops them."""
+        if self.awaits_handover(writer, now) and self._succession.position(writer, now) < _HEIRS:
+            self._inherit(writer, now)
 
     def instance_changed(self, subject: InstanceKey, now: float) -> None:
         """Check the remote op for an instance again, because the instance changed."""

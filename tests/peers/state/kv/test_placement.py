@@ -66,6 +66,26 @@ def test_records_without_a_living_holder_are_taken_over_after_a_delay(how, delay
     assert store.values == {"key": LARGE}
 
 
+@pytest.mark.parametrize("ahead", ["", "xy"])
+@pytest.mark.parametrize("status", [Status.LEFT, Status.DEAD], ids=["forgotten", "collected"])
+def test_the_records_of_a_dropped_part_are_taken_over_at_once_and_current_ones_first(status, ahead):
+    """Each peer that is ahead, and may be an older release, gets half a second."""
+    store, current = StoreBench(), records_of("key", START + 1, LARGE)
+    for name in ahead:
+        store.add(name, has_disk=True)
+    store.receive("b", VALUE | current)
+    store.set_status("b", Status.DEAD)
+    store.run(8)
+    store.set_status("b", status)
+    for record in store.core.parts.pop("b").records:
+        store.kv.apply("b", record, None, store.now)
+    assert store.kv.has_stranded
+    store.run(0.5 * len(ahead) + 0.1)
+    assert (store.holds(current), store.holds(VALUE), store.kv.has_stranded) == (True, False, False)
+    store.run(0.5)
+    assert store.holds(VALUE)
+
+
 @pytest.mark.parametrize("holder", ["b", "c"])
 def test_a_takeover_starts_anew_after_a_living_holder_was_seen(holder):
     store = StoreBench("bc")

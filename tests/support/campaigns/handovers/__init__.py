@@ -11,6 +11,7 @@ A wrong response is a `Gap`. Only a mark excuses it, for a bounded time, or a ru
     hosts.py       starts and stops peers, and sends them requests
     clients.py     writes the entries, renews them, and fails over
     operations.py  the manual's procedures; add a method here, and its name to `STEPS`
+    upkeep.py      those that move stored data, for fixed plans
     judge.py       what each entry must look like, and the gaps
     runs.py        runs a plan, and shrinks it
 """

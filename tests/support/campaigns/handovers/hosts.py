@@ -8,11 +8,13 @@ from pathlib import Path
 
 import h11
 import trio
+from samples.keys import key, ring
 from vendors.consul import open_client
 from virtual.http_wire import serve_lab
 from virtual.whole_peers import PORT, vanish
 
 from gossamer import NotFound
+from gossamer.peers import write_key_file
 from gossamer.peers.runtime.peer import http_front, restart_grace
 
 from .judge import SPREAD
@@ -125,6 +127,12 @@ class Fleet:
             settings["restart_grace"] = RESTART_GRACE if self.plan.grace else 0
         if self.plan.family == "file":
             settings["services_dir"] = host.services_dir
+        if self.plan.small_parts:
+            settings["protocol"] = {"part_bytes": 262_144, "part_records": 1000}
+        if self.plan.encrypted:
+            settings["key_file"] = key_file = host.data_dir.with_suffix(".key")
+            if not key_file.exists():
+                write_key_file(key_file, ring(key(1), key(2)))
         return settings
 
     async def _serve(self, host, task_status):

@@ -69,6 +69,8 @@ class Plan:
     """Whether all peers but the first lack a disk, and get a new name at each start."""
     visits: bool = False
     """Whether a short program joins just after each departure and each `forget`."""
+    encrypted: bool = False
+    small_parts: bool = False
     seed: int = 0
 
     @property

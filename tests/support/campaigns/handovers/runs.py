@@ -13,8 +13,8 @@ from campaigns.containment import strictly
 from .clients import Clients
 from .hosts import Fleet
 from .judge import SPREAD, Judge
-from .operations import Operations
 from .plans import simpler_plans
+from .upkeep import Upkeep
 
 # In seconds, by kind: longer than the timers that a former owner still runs.
 _AFTERMATH = {"consul": 100, "key": 65}
@@ -30,7 +30,7 @@ async def _play(plan, judge, directory):
             await fleet.start(host)
         await trio.sleep(SPREAD)
         await clients.start()
-        operations = Operations(fleet, clients)
+        operations = Upkeep(fleet, clients)
         for name, position in plan.steps:
             await getattr(operations, name)(fleet.hosts[position])
             await trio.sleep(plan.pause)

@@ -51,3 +51,10 @@ def test_a_terminal_breaks_a_note_between_words_but_not_in_a_command(capsys, mon
         "vanished; if they are gone, run",
         "'gossamer accept-loss'.",
     ]
+
+
+def test_forget_passes_a_warning_on_and_succeeds(monkeypatch):
+    canned_peer(monkeypatch, {"/v1/members/b": {"forgotten": 1, "warning": "do not restart"}})
+    result = gossamer("forget", "b")
+    assert (result.code, result.out) == (0, "Members removed from the mesh: 1.\n")
+    assert result.err == "Warning: do not restart.\n"

@@ -17,6 +17,7 @@ from real.needed import outside_ci
 from real.processes import eventually, peers_in
 
 from gossamer.cli.commands.snapshot_merge import read_backup
+from gossamer.peers.runtime.storage import DataDirectory
 from gossamer.peers.system.files import scratch_directory
 
 pytestmark = pytest.mark.processes
@@ -273,3 +274,18 @@ def test_a_killed_restore_can_be_repeated(saved, tmp_path):
     assert subprocess.run(killed, check=False).returncode == 9
     assert [snapshot("restore", saved, path).code for path in (data, expected)] == [0, 0]
     assert {path.name for path in data.iterdir()} == {path.name for path in expected.iterdir()}
+
+
+@pytest.mark.parametrize("flags", [(), ("--json",)])
+def test_a_snapshot_of_a_failing_disk_warns_with_the_date_of_its_data(
+    saved, tmp_path, monkeypatch, flags
+):
+    data = tmp_path / "data"
+    snapshot("restore", saved, data)
+    monkeypatch.setattr("gossamer.peers.runtime.storage.snapshots._FLUSH_TIMEOUT", 0)
+    with closing(DataDirectory.open(data, "a")) as storage:
+        storage.sign(1_769_860_800)
+        result = gossamer("snapshot", "save", str(tmp_path / "b"), "--data-dir", str(data), *flags)
+    assert result.code == 0
+    assert "Warning: " in result.err
+    assert "2026-01-31T12:00:00" in result.err

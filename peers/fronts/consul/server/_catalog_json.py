@@ -1,17 +1,18 @@
 """Lists of services, nodes and checks as JSON, and the waiting for their changes.
 
 Each list is encoded once for equal requests, in slices. It has a version of its own, which changes
-only with its text; see `_indexes.py`. Names of services and nodes match in any letter case.
+only with its text; see `_indexes.py`. As in Consul, that of `catalog/services` also follows the
+instances, since Spring reads those only when it changes. Names of services and nodes match in any
+letter case.
 
 Lists are read from the registry itself, and with no caller's rights: the server has checked that
 the caller may read the namespace. One follower serves all namespaces, and can be started again.
 """
 
-import re
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import chain
+from itertools import chain, count
 from math import inf
 from typing import Any, NamedTuple
 from zlib import crc32
@@ -37,6 +38,7 @@ from ._indexes import Indexes, Version
 from ._local_id_index import IdIndex
 from ._mapping import Document, is_from_client
 from ._nodes import Nodes
+from ._sections import LOCAL, Section, encode_registration, join_items
 from ._self import SERVER, server_instance
 from ._spellings import Spellings
 
@@ -48,8 +50,6 @@ _PACE = 0.1
 _POLL_INTERVAL = 1.0
 # Of the lists with a filter, of which a client can ask for any number.
 _FILTERED_BYTES = 8 * 1024 * 1024
-# What two peers may show differently for long: outputs, and when they learnt of a node's change.
-_LOCAL = re.compile(rb'"(?:Output":"(?:[^"\\]+|\\.)*+"|CreateIndex":\d+,"ModifyIndex":\d+)')
 
 
 class ListItem(NamedTuple):
@@ -91,6 +91,12 @@ class ListQuery(NamedTuple):
         return full_name(self.name, self.namespace) if is_of_one else None
 
     @property
+    def has_sections(self) -> bool:
+        """Whether the items of each service are encoded apart, and kept until it changes."""
+        is_watched = self.kind in {"catalog/services", "health/state"}
+        return is_watched and not (self.near or self.is_empty)
+
+    @property
     def shows_lost(self) -> bool:
         """Whether it has the instances of dead peers, which monitoring needs to raise an alert."""
         return not self.kind.startswith("agent")
@@ -117,6 +123,10 @@ OF_NODES = (*_OF_NODE, "catalog/nodes", "health/state")
 """The lists that need more nodes than those of their instances."""
 
 
+# By service: the indexes with which its section was begun, and the section.
+_Sections = dict[str, tuple[object, Section]]
+
+
 @dataclass(slots=True, eq=False)
 class EncodedList:
     """An encoded list."""
@@ -127,11 +137,9 @@ class EncodedList:
     number: int
     """How many lists were begun before it."""
     body: bytes
-
-    @property
-    def size(self) -> int:
-        """The bytes that it takes."""
-        return len(self.body)
+    sections: _Sections
+    size: int
+    """The bytes that it takes."""
 
 
 @dataclass(slots=True, eq=False)
@@ -285,19 +293,57 @@ class ListCache:
                     self._ids.report("left out", str(item.name), loser.service, holder)
             if number % _SLICE == 0 or question.where:  # a filter may take long
                 yield
-        shared, is_local = 0, False
-        for number, piece in enumerate(pieces, 1):
-            alike, found = _LOCAL.subn(b"", piece)
-            # A sum, since the order depends on the peer.
-            shared, is_local = shared + crc32(alike) ** 2, is_local or found > 0
-            if number % (8 * _SLICE) == 0:
-                yield
+        head = yield from join_items(pieces)
+        by_service = (yield from self._update_sections(question)) if question.has_sections else {}
+        kept = [section for _, section in by_service.values()]
+        texts, checksums, are_local = zip(head, *kept, strict=True)
         before, after = self._frame(question)
-        body = b"%b%b%b" % (before, b",".join(pieces), after)
-        shared += crc32(_LOCAL.sub(b"", before))
-        is_local = is_local or bool(question.near) or question.kind in _SERVICES_OF_NODE
+        body = b"%b%b%b" % (before, b",".join(filter(None, texts)), after)
+        shared = sum(checksums) + crc32(LOCAL.sub(b"", before))
+        is_local = any(are_local) or bool(question.near) or question.kind in _SERVICES_OF_NODE
         version = self.indexes.of_list(asked, shared, crc32(body) if is_local else None)
-        return EncodedList(version, seen, begun, body)
+        size = len(body) + sum(section.size for section in kept)
+        return EncodedList(version, seen, begun, body, by_service, size)
+
+    def _update_sections(self, question: ListQuery) -> Generator[None, None, _Sections]:
+        """Return the section of each service; only those that have changed are encoded again."""
+        last = self._shared(question).last(question)
+        earlier = {} if last is None else last.sections
+        # A condition may use any field of a node.
+        has_condition = question.where or question.meta
+        nodes = self._nodes.version if has_condition else self._nodes.shared_version
+        fits, steps = read_filter(question.where, FIELDS[question.kind]), count(1)
+        sections: _Sections = {}
+        for service in self._service_names(question):
+            seen = self._registry.index(service), nodes
+            if (found := earlier.get(service)) is None or found[0] != seen:
+                found = seen, (yield from self._encode_section(service, question, fits, steps))
+            sections[service] = found
+        return sections
+
+    def _encode_section(
+        self, service: str, question: ListQuery, fits: Predicate, steps: Iterator[int]
+    ) -> Generator[None, None, Section]:
+        is_summary = question.kind == "catalog/services"
+        encode = encode_registration if is_summary else encode_json
+        pieces, tags = [], dict[str, None]()
+        for item in self._of_services([service], question, fits):
+            if item is not None:
+                pieces.append(encode(item.document))
+                tags |= dict.fromkeys(item.document["ServiceTags"])
+            if next(steps) % _SLICE == 0 or question.where:
+                yield
+        section = yield from join_items(pieces)
+        if not (is_summary and pieces):
+            return section
+        text = b"%b:%b" % (encode_json(split_name(service)[1]), encode_json(list(tags)))
+        return Section(text, section.shared, is_local=False)
+
+    def _service_names(self, question: ListQuery) -> list[str]:
+        names = {each.name for each in self._registry.services(question.namespace)}
+        if question.shows_lost:
+            names |= self._nodes.lost_services(question.namespace)
+        return sorted(names)
 
     def _frame(self, question: ListQuery) -> tuple[bytes, bytes]:
         """Return the text before the items of a list, and behind them."""
@@ -349,22 +395,10 @@ class ListCache:
                     is_asked = _has_meta(node, question) and _fits(each, question, fits)
                     yield ListItem(None, each) if is_asked else None
                 yield None
-        if kind == "catalog/nodes":
+        if kind == "catalog/nodes" or question.has_sections:
             return
-        names = {each.name for each in self._registry.services(question.namespace)}
-        if question.shows_lost:
-            names |= self._nodes.lost_services(question.namespace)
-        for service in sorted(names):
-            tags: dict[str, None] | None = None
-            for item in self._of_services([service], question, fits):
-                if item is not None and kind == "catalog/services":
-                    tags = tags or {}
-                    tags |= dict.fromkeys(item.document)
-                    yield None
-                else:
-                    yield item
-            if tags is not None:
-                yield ListItem(split_name(service)[1], list(tags))
+        for service in self._service_names(question):
+            yield from self._of_services([service], question, fits)
 
     def _of_services(
         self, services: Sequence[str], question: ListQuery, fits: Predicate
@@ -441,11 +475,7 @@ class ListCache:
             )
         if kind.startswith("catalog"):
             shown = show_in_catalog(instance, node)
-            if not fits(shown):
-                return ()
-            if kind == "catalog/services":
-                return (ListItem(None, tags_of(instance)),)
-            return (ListItem(None, shown),)
+            return (ListItem(None, shown),) if fits(shown) else ()
         if kind != "health/service":
             checks = show_checks(instance, node.name)
             return [ListItem(None, each) for each in checks if _fits(each, question, fits)]

@@ -41,6 +41,7 @@ from ._write_api import Actions
 
 if TYPE_CHECKING:
     from gossamer.peers.model.distances import Distances
+    from gossamer.peers.model.leases import LeaseRestorer
     from gossamer.peers.model.queries import Query, QueryResult
     from gossamer.peers.model.regions import RegionInfo
     from gossamer.peers.runtime.encryption import KeyActions, Keys
@@ -287,6 +288,12 @@ class Peer(Lookups, Actions, Broadcasting):
 
     def convergence(self) -> tuple[Sample, ...]:
         return self._course.samples
+
+    @cached_property
+    def _lease_restorer(self) -> LeaseRestorer:
+        from ._lease_restorer import PeerLeaseRestorer
+
+        return PeerLeaseRestorer(self._gossip, self._registry, self._life, self._history)
 
     def _count_history(self, service: str) -> tuple[float, list[CountPoint]]:
         """Return the present time and the counts of a service, with times in Unix seconds."""

@@ -22,6 +22,7 @@ The files here connect them:
     _change_notifier  notifies subscribers and the history
     _statistics       lists the metrics
     backups           reads the permanent instances of a snapshot, and merges them
+    expired_leases    restores leases that have expired
 
 docs/explanation/instance-life.md shows the states of an instance, and its grace periods.
 """

@@ -149,7 +149,7 @@ class RegistryObjects:
         self.mesh = mesh
         self.zone = zone
         self.reasons = mesh.reasons
-        stamps = Stamps(mesh.clock)
+        self.stamps = stamps = Stamps(mesh.clock)
         self.tombstones = tombstones = InstanceTombstones(mesh, config)
         # Members from the disk may be gone, and then no event would ever say so.
         members = (each for each in mesh.members.values() if not isinstance(each, MemberFromDisk))

@@ -16,6 +16,7 @@ from ._instances import (
     read_instance as read_instance,
     read_known as read_known,
     read_status as read_status,
+    renewal_interval as renewal_interval,
     sent_ip as sent_ip,
     show_instance as show_instance,
     vip_addresses as vip_addresses,

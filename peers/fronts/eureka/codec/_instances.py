@@ -371,6 +371,16 @@ def changed_at(instance: Instance) -> int:
     return int(kept.get("lastDirtyTimestamp", 0))
 
 
+def renewal_interval(instance: Instance) -> float:
+    """Return the seconds between its heartbeats; 0 unless it is the lease of a Eureka client."""
+    kept = unpack(instance.foreign) if instance.source == "http" else None
+    if kept is None or instance.ttl is None:
+        return 0.0
+    interval: int = kept["leaseInfo"]["renewalIntervalInSecs"]
+    # Only the default can be as long as the TTL: then the client has stated no interval.
+    return interval if interval < instance.ttl else instance.ttl * RENEWAL / DURATION
+
+
 def is_held_up(instance: Instance) -> bool:
     """Whether an operator has set `UP`, which wins over a client's `OUT_OF_SERVICE`."""
     return unpack(instance.foreign) is not None and _HELD_UP in json.loads(instance.foreign)

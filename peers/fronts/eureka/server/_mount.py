@@ -7,7 +7,7 @@ they see the instances of all other interfaces too.
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 import trio
 
@@ -19,6 +19,7 @@ from gossamer.peers.system.http import (
     Handler,
     HttpError,
     NamespaceNames,
+    Pending,
     Remedies,
     Request,
     Response,
@@ -30,10 +31,13 @@ from ._errors import refusing
 
 if TYPE_CHECKING:
     from ._handlers import Handlers
+    from ._outages import Outages
 
+
+_Choose = Callable[["Handlers"], Handler]
 
 _ONE = "/apps/{app}/{id}"
-ROUTES: "Sequence[tuple[str, str, Callable[[Handlers], Handler]]]" = (
+ROUTES: Sequence[tuple[str, str, _Choose]] = (
     ("GET", "/apps", lambda to: partial(to.reads.answer, "apps")),
     ("GET", "/apps/delta", lambda to: partial(to.reads.answer, "delta")),
     ("GET", "/apps/{name}", lambda to: partial(to.reads.answer, "app")),
@@ -52,6 +56,8 @@ ROUTES: "Sequence[tuple[str, str, Callable[[Handlers], Handler]]]" = (
     ("POST", "/peerreplication/{path...}", lambda to: to.refuse_replication),
 )
 """Method, path below the prefix, and handler."""
+_OF_RUNNING_CLIENTS = (("PUT", _ONE), ("GET", "/apps/delta"))
+_CANCEL = ("DELETE", _ONE)
 # Namespaces whose answers are kept.
 _NAMESPACES = 64
 _NAMES = NamespaceNames(path="namespace", service=("app", "name"))
@@ -87,6 +93,13 @@ class EurekaMount:
         self._is_used.set()
         return handlers
 
+    @cached_property
+    def _outages(self) -> "Outages":
+        from ._outages import Outages
+
+        assert self._catalog is not None, "the mount has no routes yet"
+        return Outages(self._catalog)
+
     def routes(self, catalog: Catalog) -> Sequence[Route]:
         """Return the routes; the first request imports their handlers."""
         self._catalog = catalog
@@ -94,20 +107,36 @@ class EurekaMount:
             Route(
                 method,
                 prefix + pattern,
-                partial(self._handle, choose),
+                partial(self._handle, (method, pattern), choose),
                 namespace=_OF_METADATA if pattern.endswith("/metadata") else _NAMES,
             )
             for prefix in ("/eureka", "/eureka/v2", "/eureka/ns/{namespace}")
             for method, pattern, choose in ROUTES
         ]
 
-    def _handle(self, choose: "Callable[[Handlers], Handler]", request: Request) -> Answer:
+    def _handle(self, route: tuple[str, str], choose: _Choose, request: Request) -> Answer:
+        if route in _OF_RUNNING_CLIENTS:
+            with refusing():
+                self._outages.note_running(request)
+        if not self._outages.is_restoring:
+            return self._answer(route, choose, request)
+
+        async def wait() -> Response:
+            await self._outages.wait()
+            answer = self._answer(route, choose, request)
+            return await answer.wait() if isinstance(answer, Pending) else cast(Response, answer)
+
+        return Pending(wait, abandoned=False)
+
+    def _answer(self, route: tuple[str, str], choose: _Choose, request: Request) -> Answer:
         with refusing():
             namespace = request.namespace
             handlers = self._within(namespace) if namespace else self._handlers
             try:
                 return choose(handlers)(request)
             except NotFound:
+                if route == _CANCEL:
+                    self._outages.note_cancelled(request)
                 assert self._catalog is not None, "the mount has no routes yet"
                 if self._catalog.condition().answers:
                     raise

@@ -6,10 +6,12 @@ instance with its id or its address again.
 
 - The instances of a dead peer come from that peer's part, so a peer that starts later has them too.
 - Other ends, such as an expired lease, leave no record. Each peer remembers those that it has seen.
+- An expired lease can be restored, and so can its override after the instance has registered again.
 """
 
 from collections.abc import Callable, Iterator
 from functools import cache
+from itertools import takewhile
 
 from gossamer.gossip import BoundedMap, Status
 from gossamer.peers.model import Instance, one_name
@@ -38,6 +40,8 @@ class FailedInstances:
         self._lost = lost
         self._was_deregistered = was_deregistered
         self._ended = BoundedMap[InstanceKey, tuple[float, Shown]](MAX_REMEMBERED)
+        # The instances whose last end was an expiry, even if they are listed again; oldest first.
+        self._expired = BoundedMap[InstanceKey, tuple[float, Shown]](MAX_REMEMBERED)
 
     def listed(self, subject: InstanceKey) -> None:
         """Note that lookups show an instance."""
@@ -49,6 +53,10 @@ class FailedInstances:
         was_outdated = not shown.verified and self._view.is_here(shown.owner)
         if why not in ("deregistered", "peer-died") and not was_outdated:
             self._ended.keep(subject, (now, shown))
+        if why == "lease-over" and not was_outdated:
+            self._expired.keep(subject, (now, shown))
+        else:
+            self._expired.pop(subject, None)
 
     def current(self, now: float) -> Iterator[Instance]:
         """Yield the failed instances; the registry may change between two of them."""
@@ -64,6 +72,28 @@ class FailedInstances:
             for instance in self._of_dead_peer(member.name, member.since, now):
                 if instance.netloc not in listed_at(instance.service):
                     yield instance
+
+    def expired(self, subject: InstanceKey) -> Instance | None:
+        """Return an instance as it was when its lease expired, if that was its last end."""
+        found = self._expired.get(subject)
+        return None if found is None else unpacked(found[1])
+
+    def expired_since(self, since: float) -> list[tuple[float, Shown]]:
+        """Return the leases that have expired since a time, each with its own; the latest first."""
+        return list(takewhile(lambda end: end[0] >= since, reversed(self._expired.values())))
+
+    def may_return(self, now: float) -> Callable[[Instance], bool]:
+        """Return a test for expired instances: whether one is still missed, or is listed again."""
+        listed_at = cache(self._addresses)
+
+        def test(instance: Instance) -> bool:
+            service, _ = subject = instance.service, instance.id
+            found = self._expired.get(subject)
+            if found is None or self._is_over(service, found[0], now):
+                return False
+            return self._view.find(subject) is not None or instance.netloc not in listed_at(service)
+
+        return test
 
     def _addresses(self, service: str) -> set[str]:
         snapshot = self._view.services.snapshots.get(one_name(service))

@@ -412,10 +412,10 @@ INSTANCE = (
     Column("ID", text("id")),
     Column("ADDRESS", address, narrowest=PLACE),
     Column("STATUS", text("status"), coloured=True),
-    Column("ZONE", text("zone"), ordinary=""),
+    Column("ZONE", text("zone"), ordinary="", optional=True),
     Column("WEIGHT", text("weight"), ordinary="1", right=True),
-    Column("TTL", _lease, ordinary="", right=True),
-    Column("OWNER", text("owner")),
+    Column("TTL", _lease, ordinary="", right=True, optional=True, rank=2),
+    Column("OWNER", text("owner"), optional=True, rank=1),
     Column("TAGS", _tags, ordinary=""),
     Column("METADATA", _mapping("metadata"), ordinary="", below=True),
     Column("PORTS", _mapping("ports"), ordinary="", below=True),
@@ -424,6 +424,12 @@ INSTANCE = (
 
 _RTT = Column("RTT", lambda row: milliseconds(row.get("rtt")), right=True)
 
+
+def _remark_in_region(row: Row) -> str:
+    said = remark(row)
+    return f"in {row.get('region', 'this region')}: {said}" if said and not terminal() else said
+
+
 # Scripts count the fields of a plain lookup, so only `--region` adds these.
 IN_REGIONS = (
     INSTANCE[0],
@@ -431,10 +437,7 @@ IN_REGIONS = (
     *INSTANCE[1:3],
     Column("ROUTED", lambda row: "yes" if row.get("routed", True) else "no", ordinary="yes"),
     *INSTANCE[3:-1],
-    # Below the table it has only the id, which may be the same in several regions.
-    INSTANCE[-1]._replace(
-        cell=lambda row: (said := remark(row)) and f"in {row.get('region', 'this region')}: {said}"
-    ),
+    INSTANCE[-1]._replace(cell=_remark_in_region),
 )
 
 SERVICE = (

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import time
+from collections import Counter
 from contextlib import suppress
 
 import click
@@ -66,17 +67,19 @@ def _path(row: Row) -> str:
     return f"{row.get('path') or ''}{way}"
 
 
+# Unlike `release`, `version` also has a number for peers that are not upgraded yet.
+_RELEASE = Column("RELEASE", text("version"), ordinary="", optional=True, rank=5)
+
 MEMBER = (
     Column("NAME", text("name")),
     Column("ADDRESS", text("address"), narrowest=PLACE),
     Column("STATUS", _status, coloured=True),
-    Column("SINCE", lambda row: age(row.get("since")), right=True),
-    Column("AGE", _life, right=True),
-    Column("RTT", _round_trip, ordinary="", right=True),
-    Column("INSTANCES", text("instances"), right=True),
-    Column("ZONE", text("zone"), ordinary=""),
-    # Unlike `release`, `version` also has a number for peers that are not upgraded yet.
-    Column("RELEASE", text("version"), ordinary=""),
+    Column("SINCE", lambda row: age(row.get("since")), right=True, optional=True, rank=2),
+    Column("AGE", _life, right=True, optional=True, rank=4),
+    Column("RTT", _round_trip, ordinary="", right=True, optional=True, rank=3),
+    Column("INSTANCES", text("instances"), right=True, optional=True, rank=1),
+    Column("ZONE", text("zone"), ordinary="", optional=True),
+    _RELEASE,
     Column("INCARNATION", text("incarnation"), right=True, for_programs=True),
     Column("EPOCH", text("epoch"), right=True, for_programs=True),
     Column("CLOCK", clock, ordinary="", right=True),
@@ -115,6 +118,8 @@ def members(
     AGE      uptime
     RTT      last round-trip time from this peer
     RELEASE  Gossamer version
+
+    A narrow terminal omits the least important columns; a pipe gets all of them.
     """
     client = PeerClient(peer)
     shown: Json | None = None
@@ -140,9 +145,16 @@ def members(
         time.sleep(every)
 
 
+def _columns(members: list[Json]) -> list[Column]:
+    """Return the columns; releases that differ, as in an upgrade, are never omitted."""
+    (usual, _), *others = Counter(map(_RELEASE.cell, members)).most_common()
+    release = _RELEASE._replace(ordinary=usual, optional=False, rank=0) if others else _RELEASE
+    return [release if column is _RELEASE else column for column in MEMBER]
+
+
 def _show(found: list[Json]) -> None:
     if found:
-        show(MEMBER, sorted(found, key=lambda each: natural(each["name"])))
+        show(_columns(found), sorted(found, key=lambda each: natural(each["name"])))
     else:
         note("No member has this status.")
 

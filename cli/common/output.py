@@ -87,10 +87,12 @@ def brief(seconds: float) -> str:
 
 # Tables.
 #
-# On a terminal, rich draws a table with colours, folded to the width of the terminal. It omits
-# columns that have only ordinary values, and puts the last ones below the table if there is no
-# room. A pipe gets plain aligned text with all columns and complete cells, without an import of
-# rich. An empty cell is `-`, and only the last cell may have spaces, so that awk can count fields.
+# On a terminal, rich draws a table with colours, and with one line for each row. It omits columns
+# that have only ordinary values. A column without room is omitted if it is optional, and otherwise
+# becomes notes below the table. Cells fold only if the essential columns alone are too wide.
+#
+# A pipe gets plain aligned text with all columns and complete cells, without an import of rich. An
+# empty cell is `-`, and only the last cell may have spaces, so that awk can count fields.
 #
 # Cells contain names from the network. They pass through `harmless`, and go to rich as Text, which
 # has no markup.
@@ -115,6 +117,8 @@ STYLES = {
 NARROWEST = 12
 # Spaces between two columns.
 GAP = 2
+# With the first column, these name a row in its notes.
+_NAMING = ("ID", "NAME", "REGION")
 
 Row = Mapping[str, Any]  # a JSON object of the peer
 
@@ -127,19 +131,21 @@ class Column(NamedTuple):
     ordinary: str | None = None  # terminals omit the column if all cells have this text
     right: bool = False
     coloured: bool = False  # for statuses, which have colours
-    below: bool = False  # for long and rare texts: terminals show them below the table
+    below: bool = False  # for long and rare texts: they get room after all other columns
     narrowest: int = NARROWEST
     for_programs: bool = False  # terminals omit the column
+    optional: bool = False  # without room, terminals omit it, and print no notes
+    rank: int = 0  # columns with a lower one get room first
+
+    @property
+    def is_essential(self) -> bool:
+        """Whether the table rather folds cells than does without this column."""
+        return self.ordinary is None and not self.optional
 
     @property
     def folds(self) -> bool:
         """Whether a cell may have several lines."""
         return not (self.right or self.coloured)
-
-    def least(self, cells: Iterable[str]) -> int:
-        """Return the smallest width of the column, in characters."""
-        longest = max(map(len, (self.heading, *cells)))
-        return min(longest, self.narrowest) if self.folds else longest
 
 
 def terminal() -> bool:
@@ -168,7 +174,7 @@ def show(columns: Sequence[Column], rows: Iterable[Row]) -> None:
     """Print a table on stdout."""
     found = [[harmless(column.cell(row)) for column in columns] for row in rows]
     if terminal():
-        _show_rich(columns, found)
+        _show_rich([_Cells(c, [line[i] for line in found]) for i, c in enumerate(columns)])
     else:
         _show_plain([[c.heading for c in columns], *found], [c.right for c in columns])
 
@@ -211,57 +217,106 @@ def _show_plain(lines: list[list[str]], right: list[bool]) -> None:
         click.echo("  ".join(cells).rstrip())
 
 
-def _show_rich(columns: Sequence[Column], lines: list[list[str]]) -> None:
+class _Cells(NamedTuple):
+    """A column with its text for each row."""
+
+    column: Column
+    texts: list[str]
+
+    def width(self, *, folded: bool = False) -> int:
+        from rich.cells import cell_len
+
+        longest = max(map(cell_len, (self.column.heading, *self.texts)))
+        return min(longest, self.column.narrowest) if folded and self.column.folds else longest
+
+
+def _show_rich(columns: list[_Cells]) -> None:
     from rich import box
     from rich.table import Table
     from rich.text import Text
 
-    useful = [
-        index
-        for index, column in enumerate(columns)
-        if not column.for_programs
-        and (column.ordinary is None or any(line[index] != column.ordinary for line in lines))
-    ]
-    needed = {i: columns[i].least([line[i] for line in lines]) for i in useful}
+    first, *others = (
+        cells
+        for cells in columns
+        if not cells.column.for_programs and set(cells.texts) != {cells.column.ordinary}
+    )
+    names = [cells for cells in others if cells.column.heading in _NAMING]
+    if any(_repeats(cells, first) for cells in names):
+        first = first._replace(column=first.column._replace(optional=True))
+    else:
+        names.insert(0, first)
     out = console()
-    shown = [index for index in useful if not columns[index].below]
-    while len(shown) > 1 and sum(needed[index] + GAP for index in shown) - GAP > out.width:
-        shown.pop()
-    table = Table(box=box.SIMPLE_HEAD, show_edge=False, padding=(0, 1, 0, 0), header_style="bold")
-    for index in shown:
-        column = columns[index]
+    shown = _fitting([first, *others], out.width)
+    table = Table(
+        box=box.SIMPLE_HEAD,
+        show_edge=False,
+        padding=(0, 1, 0, 0),
+        pad_edge=False,
+        header_style="bold",
+    )
+    for cells in shown:
         table.add_column(
-            column.heading,
-            justify="right" if column.right else "left",
+            cells.column.heading,
+            justify="right" if cells.column.right else "left",
             overflow="fold",
-            no_wrap=not column.folds,
-            min_width=needed[index],
+            no_wrap=not cells.column.folds,
+            min_width=cells.width(folded=True),
         )
-    for line in lines:
+    for row in range(len(first.texts)):
         table.add_row(
             *(
-                Text(line[i] or "-", style=STYLES.get(line[i], "") if columns[i].coloured else "")
-                for i in shown
+                Text(texts[row] or "-", style=STYLES.get(texts[row], "") if column.coloured else "")
+                for column, texts in shown
             )
         )
     out.print(table)
-    _show_notes(columns, [index for index in useful if index not in shown], lines)
+    _show_notes(names, [cells for cells in others if cells not in shown])
 
 
-def _show_notes(columns: Sequence[Column], left_out: list[int], lines: list[list[str]]) -> None:
-    """Print the cells of columns that the table has no room for, below it."""
+def _repeats(ids: _Cells, services: _Cells) -> bool:
+    """Whether each text begins with that of the other column, as `web-1` does with `web`."""
+    pairs = zip(ids.texts, services.texts, strict=True)
+    return all(text.startswith(f"{service}-") for text, service in pairs)
+
+
+def _fitting(columns: list[_Cells], width: int) -> list[_Cells]:
+    """Return the columns for which a terminal has room, in their order."""
+    shown = [cells for cells in columns if cells.column.is_essential]
+    while len(shown) > 1 and sum(cells.width(folded=True) + GAP for cells in shown) - GAP > width:
+        shown.pop()
+    room = width + GAP - sum(cells.width() + GAP for cells in shown)
+    for cells in sorted(columns, key=lambda cells: (cells.column.below, cells.column.rank)):
+        if cells not in shown and (needed := cells.width() + GAP) <= room:
+            shown.append(cells)
+            room -= needed
+        elif cells.column.optional:
+            break  # a less important column must not appear in its place
+    return [cells for cells in columns if cells in shown]
+
+
+def _show_notes(names: list[_Cells], left_out: list[_Cells]) -> None:
+    """Print the cells for which the table has no room; a text that all rows have appears once."""
     from rich.table import Table
     from rich.text import Text
 
-    out = console()
+    labels = [" ".join(parts) for parts in zip(*(cells.texts for cells in names), strict=True)]
     notes = Table.grid(padding=(0, 2))
-    notes.add_column(overflow="fold", min_width=NARROWEST)
+    notes.add_column(overflow="fold")
     notes.add_column(style="cyan", no_wrap=True)
     notes.add_column(overflow="fold")
-    for line in lines:
-        for index in left_out:
-            if line[index] != columns[index].ordinary:
-                notes.add_row(Text(line[0]), columns[index].heading.lower(), Text(line[index]))
+    differing = []
+    for column, texts in left_out:
+        if column.optional:
+            continue
+        if len(texts) > 1 and len(set(texts)) == 1:
+            notes.add_row(f"all {len(texts)}", column.heading.lower(), Text(texts[0]))
+        else:
+            differing.append((column, texts))
+    for row, label in enumerate(labels):
+        for column, texts in differing:
+            if texts[row] != column.ordinary:
+                notes.add_row(Text(label), column.heading.lower(), Text(texts[row] or "-"))
     if notes.row_count:
+        out = console()
         out.print()
         out.print(notes)

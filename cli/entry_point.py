@@ -323,10 +323,11 @@ def _first(error: BaseException) -> BaseException:
 
 def _say(text: str) -> None:
     from gossamer.cli.common.failures import harmless
+    from gossamer.cli.common.output import wrapped
 
     line = journal_prefix("ERROR") + click.style("Error: ", fg="red") + harmless(text)
     try:
-        click.echo(line, err=True, color=_colour())
+        click.echo(wrapped(line, err=True), err=True, color=_colour())
     except OSError:
         pass  # stderr is closed too, and the exit code must do
 

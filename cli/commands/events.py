@@ -12,7 +12,7 @@ from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.completion import suggest_every_member, suggest_keys, suggest_services
 from gossamer.cli.common.failures import UserError, harmless
 from gossamer.cli.common.options import namespace_option, not_empty, peer_options
-from gossamer.cli.common.output import moment, note, print_json
+from gossamer.cli.common.output import moment, note, print_json, wrapped
 from gossamer.cli.common.suggestions import render
 from gossamer.peers.inputs import Json, read_duration, routes
 from gossamer.peers.inputs.sentence_parts import event_parts
@@ -150,4 +150,5 @@ def _show(event: Json) -> None:
     # Bold, since yellow is hard to read on some light terminals.
     marked = click.style(sign, fg={"+": "green", "-": "red", "~": "yellow"}[sign], bold=True)
     said = text if colour is None else click.style(text, fg=colour, bold=True)
-    click.echo(f"{moment(str(event.get('at')))} {marked} {said}")
+    time = moment(str(event.get("at")))
+    click.echo(wrapped(f"{time} {marked} {said}", indent=len(f"{time} {sign} ")))

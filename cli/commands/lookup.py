@@ -31,7 +31,6 @@ from gossamer.cli.common.options import (
 from gossamer.cli.common.output import (
     Column,
     Row,
-    long_note,
     moment,
     natural,
     note,
@@ -321,7 +320,7 @@ def note_doubt(found: Row) -> None:
 
         # Two codes may have the same text.
         for text in dict.fromkeys(render_reason(reason, flags=FLAGS) for reason in reasons):
-            long_note(f"This response is degraded: {text}.")
+            note(f"This response is degraded: {text}.")
 
 
 def remark(row: Row) -> str:
@@ -538,7 +537,7 @@ def _note_unavailable(unavailable: Json) -> None:
         cause = describe_end(lost["why"], lost["member"]) or lost["why"]
         note(f"{lost['service']} was lost at {moment(lost['since'])}: {cause}.")
     if "lost_services" in unavailable:
-        long_note(f"If a service will not return, run '{suggest('accept-loss', 'SERVICE')}'.")
+        note(f"If a service will not return, run '{suggest('accept-loss', 'SERVICE')}'.")
 
 
 @click.command(cls=Command, short_help="Show the latest health check results.")

@@ -23,7 +23,7 @@ from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.completion import suggest_services
 from gossamer.cli.common.failures import NegativeAnswer, UserError, harmless
 from gossamer.cli.common.options import namespace_option, not_empty, peer_options
-from gossamer.cli.common.output import STYLES, natural, note, print_json
+from gossamer.cli.common.output import STYLES, natural, note, print_json, wrapped
 from gossamer.cli.common.regions import find_regions, region_option
 from gossamer.peers.inputs import REGISTERED_FIELDS, Json, routes
 from gossamer.peers.inputs.event_text import split_event
@@ -283,12 +283,13 @@ def _line(what: str, service: str, instance: Json, why: str) -> None:
     said = why or remark(instance)
     if instance.get("routed") is False and what != "removed":
         said = "; ".join(filter(None, (said, "not routed, so you cannot call it")))
-    click.echo(
+    line = (
         f"{time} {click.style(f'{sign} {what.ljust(7)}', fg=colour, bold=True)} {harmless(service)}"
         f" {harmless(_key(instance))} {harmless(address(instance))}"
         + (f" {click.style(harmless(status), fg=STYLES.get(status))}" if what != "removed" else "")
         + (f": {harmless(said)}" if said else "")
     )
+    click.echo(wrapped(line, indent=len(f"{time} {sign} ")))
 
 
 # The command of `--exec`.

@@ -33,25 +33,28 @@ def say(text: str) -> None:
 
 def note(text: str) -> None:
     """Print a remark on stderr, which leaves the answer in a pipe clean."""
-    click.echo(harmless(text), err=True)
+    click.echo(wrapped(harmless(text), err=True), err=True)
 
 
-def long_note(text: str) -> None:
-    """Print a remark; a terminal gets it wrapped, except in quoted commands."""
-    if not sys.stderr.isatty():
-        note(text)
-        return
+# Users copy commands and quoted names, so each counts as one word. A command may contain quotes.
+_WORD = r" *(?:'gossamer (?:(?! 'gossamer ).)*'\S*|(?:gossamer|pip) .*|'[^']*'\S*|\S+)"
+
+
+def wrapped(text: str, *, err: bool = False, indent: int = 0) -> str:
+    """Return a line for stdout or stderr; a terminal gets it broken between words."""
+    stream = sys.stderr if err else sys.stdout
+    if not (stream and stream.isatty()):
+        return text
     from shutil import get_terminal_size
 
     width = get_terminal_size().columns
-    lines: list[str] = []
-    for word in re.findall(r"'gossamer .*'\S*|\S+", text):
-        if lines and len(lines[-1]) + 1 + len(word) <= width:
-            lines[-1] += f" {word}"
+    lines = [""]
+    for word in re.findall(_WORD, text):
+        if lines[-1] and len(click.unstyle(lines[-1] + word)) > width:
+            lines.append(" " * indent + word.lstrip())
         else:
-            lines.append(word)
-    for line in lines:
-        note(line)
+            lines[-1] += word
+    return "\n".join(lines)
 
 
 def number(count: int, word: str) -> str:

@@ -12,9 +12,10 @@ from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.completion import suggest_every_member, suggest_keys, suggest_services
 from gossamer.cli.common.failures import UserError, harmless
 from gossamer.cli.common.options import namespace_option, not_empty, peer_options
-from gossamer.cli.common.output import moment, note, print_json, wrapped
+from gossamer.cli.common.output import moment, note, print_json, terminal, wrapped
 from gossamer.cli.common.suggestions import render
 from gossamer.peers.inputs import Json, read_duration, routes
+from gossamer.peers.inputs.screen_texts import brief_event
 from gossamer.peers.inputs.sentence_parts import event_parts
 
 KINDS = ("instance", "member", "key", "peer", "region")
@@ -137,8 +138,8 @@ def _takes_namespace(client: PeerClient) -> bool:
 
 
 def event_text(event: Json) -> str:
-    """Return an event's sentence, with commands that reach its peer."""
-    return render(event_parts(event))
+    """Return an event's sentence for a screen, with commands that reach its peer."""
+    return brief_event(render(event_parts(event)), event.get("service"), event.get("instance"))
 
 
 def _show(event: Json) -> None:
@@ -146,7 +147,7 @@ def _show(event: Json) -> None:
     sign = "+" if change in _COMES else "-" if change in _GOES else "~"
     if event.get("level") != "info":
         colour = "red" if event.get("level") == "error" else "yellow"
-    text = harmless(event_text(event))
+    text = harmless(event_text(event) if terminal() else render(event_parts(event)))
     # Bold, since yellow is hard to read on some light terminals.
     marked = click.style(sign, fg={"+": "green", "-": "red", "~": "yellow"}[sign], bold=True)
     said = text if colour is None else click.style(text, fg=colour, bold=True)

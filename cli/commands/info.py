@@ -215,11 +215,7 @@ def _pairs(name: str, value: object) -> list[tuple[str, str]]:
         case "uptime", float() | int():
             return [(name, brief(value) if terminal() else str(value))]
         case "reasons", list():
-            from .run import FLAGS
-
-            return [
-                (f"reason {reason['code']}", render_reason(reason, flags=FLAGS)) for reason in value
-            ]
+            return [(f"reason {reason['code']}", _reason(reason)) for reason in value]
         case "nearly_full", list():
             return [("nearly full", each) for each in value]
         case "refused", list():
@@ -246,6 +242,14 @@ def _pairs(name: str, value: object) -> list[tuple[str, str]]:
             return [(f"{name} {key}", _word(inner)) for key, inner in value.items()]
         case _:
             return [(name, _word(value))]
+
+
+def _reason(reason: Json) -> str:
+    from .run import FLAGS
+
+    if terminal():
+        return render_reason(reason, flags=FLAGS)
+    return render(read_parts(reason), flags=FLAGS)
 
 
 def _drain(drain: Json) -> tuple[str, str]:

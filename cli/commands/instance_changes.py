@@ -125,7 +125,9 @@ class _ReportedStatus(click.Argument):
     callback=not_empty,
     help="Report for this TTL check: passing, warning or critical.",
 )
-@click.option("--output", metavar="TEXT", help="Explanation, shown in lookups.")
+@click.option(
+    "--output", metavar="TEXT", help="Explanation, shown in lookups; for UP, by 'gossamer checks'."
+)
 @peer_options
 @namespace_option
 def report(

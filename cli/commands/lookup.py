@@ -43,6 +43,7 @@ from gossamer.cli.common.regions import ALL, FAILOVER, find_regions, region_opti
 from gossamer.cli.common.suggestions import render_reason, suggest
 from gossamer.peers.inputs import Json, describe_end, routes
 from gossamer.peers.inputs.ranking import JsonInstance, keep_serving, tier_of
+from gossamer.peers.inputs.screen_texts import warning_in
 
 from .rtt import milliseconds, without_coordinates
 
@@ -337,8 +338,9 @@ def remark(row: Row) -> str:
     if row.get("ejected"):
         said.append(f"ejected by this peer's clients: {row['ejected']}")
     own, failing = row.get("own_status"), [*_failing(row)]
-    # The output of checks is shown only when they fail.
     output = None if row.get("checks") else row.get("output")
+    if own == "UP" and not failing and terminal():
+        output = warning_in(row.get("output") or "")
     if output or (own is not None and own != row.get("status")):
         said.append(f"reports {own}{why(output)}")
     said += failing
@@ -557,13 +559,7 @@ def checks(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
         print_json(found)
         return
     if not found["checks"]:
-        # A registration replaces the whole instance.
-        instance = client.ask(routes.find(service, id))
-        place = {"address": instance["address"], "port": instance["port"] or "none"}
-        command = suggest("register", service, id=id, **place, check="CHECK")
-        note(f"{service} {id} has no checks; add one with '{command}' and its other options.")
-        if instance.get("output"):  # `exec --http` runs its check itself
-            note(f"It reports {instance['own_status']}: {instance['output']}")
+        _explain_no_checks(service, id, client.ask(routes.find(service, id)))
     for check in found["checks"]:
         if "since" in check:
             say(f"{check['name']}: {check['result']} since {moment(check['since'])}")
@@ -575,6 +571,17 @@ def checks(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
             say(f"    {line}")
     if found.get("verified") is False:
         note(f"Its peer {found['owner']} does not respond, so these results may be out of date.")
+
+
+def _explain_no_checks(service: str, id: str, instance: Json) -> None:
+    if output := instance.get("output"):  # `exec --http` runs its check itself
+        note(f"{service} {id} has no checks that its peer runs.")
+        note(f"It reports {instance['own_status']}: {' '.join(output.split())}")
+        return
+    # A registration replaces the whole instance.
+    place = {"address": instance["address"], "port": instance["port"] or "none"}
+    command = suggest("register", service, id=id, **place, check="CHECK")
+    note(f"{service} {id} has no checks; add one with '{command}' and its other options.")
 
 
 def _read_checks(client: PeerClient, service: str, id: str) -> Json:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
+from gossamer.peers.inputs.screen_texts import without_field_hint
 from gossamer.peers.inputs.sentence_parts import Part, read_parts, word_parts
 
 from .click_classes import CONNECTION, running_context
@@ -46,10 +47,10 @@ def suggest(command: str, /, *arguments: object, **options: object) -> str:
 def render_reason(reason: Mapping[str, Any] | Reason, *, flags: Mapping[str, str] = {}) -> str:
     """As `render`, for a reason or its document."""
     if isinstance(reason, Mapping):
-        return render(read_parts(reason), flags=flags)
+        return without_field_hint(render(read_parts(reason), flags=flags))
     from gossamer.gossip import parts_of, with_parts
 
-    return render(parts_of(with_parts(reason.text, reason)), flags=flags)
+    return without_field_hint(render(parts_of(with_parts(reason.text, reason)), flags=flags))
 
 
 def render(parts: Iterable[Part], *, flags: Mapping[str, str] = {}, **options: object) -> str:

@@ -184,6 +184,8 @@ def find_lack(service: ServiceSummary, instances: Iterable[Instance], past: Past
     elif check := next((each for each in first.checks if each.status == "critical"), None):
         which = "its check" if len(first.checks) == 1 else f"the check {check.name}"
         cause, output = f"{first.id} on {first.owner} fails {which}", check.output
+    elif any(check.status == "passing" and check.output == output for check in first.checks):
+        output = ""
 
     def began(each: Instance) -> float:
         if each.override:

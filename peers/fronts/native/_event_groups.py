@@ -15,6 +15,7 @@ from collections.abc import Callable, Collection, Iterator
 from typing import Annotated, Literal, NotRequired, TypedDict
 
 from gossamer.peers.inputs.event_text import split_event
+from gossamer.peers.inputs.screen_texts import brief_event
 from gossamer.peers.model import HistoryEvent, show_moment
 
 Severity = Literal["error", "warning", "ok", "info"]
@@ -288,14 +289,9 @@ def _restarts(event: HistoryEvent) -> bool:
 
 def _say_one(event: HistoryEvent) -> Iterator[PartJson]:
     """Yield the event's own sentence, with its names as parts."""
-    rest = event.text
+    rest = brief_event(event.text, event.service, event.instance)
     if (event.change, event.why) == ("degraded", "overloaded"):
         rest = "this peer is too busy, or was paused: its responses may be out of date"
-    elif (event.change, event.why) == ("degraded", "unverified"):
-        rest = (
-            "responses may be out of date: some instances may be gone, since their peers do not"
-            " respond"
-        )
     elif event.why == "replaced" and "status" in event.changed:
         rest += f"; it is {event.status}"
     if event.service is not None:

@@ -99,17 +99,22 @@ function pairs(metadata) {
   return Object.entries(metadata).map(([key, value]) => `${key}=${value}`);
 }
 
-/** The reasons for the status of an instance. */
+// As in peers/inputs/screen_texts.py.
+const WARNING = /^(it is slow, |no response within |[A-Z]+ https?:\/\/\S+: [45]\d\d)[^:]*/;
+
+/** The reasons for the status of an instance; the output of a passing check is none. */
 function why({ override, output, own_status: own, status, verified, suspect, failing_reason: failure, ejected, checks = [] }) {
   const until = override?.expires_at ? `, until ${moment(override.expires_at)}` : "";
   const failing = checks.filter((check) => check.status !== "passing");
+  const hasPassed = own === "UP" || checks.some((check) => check.status === "passing" && check.output === output);
+  const report = hasPassed ? output?.match(WARNING)?.[0] : output;
   return [
     override && html`<div>set by ${override.by}${until}${override.reason ? `: ${override.reason}` : ""}</div>`,
     failure && html`<div>${failure}</div>`,
     ejected && html`<div>ejected by this peer's clients: ${ejected}</div>`,
     own !== status && html`<div class="quiet">it reports ${own}</div>`,
     ...failing.map((check) => html`<div>${check.name === "check" ? "its check" : `check ${check.name}`} is ${check.status}${check.output && `: ${check.output}`}</div>`),
-    !failing.length && output && html`<div class="quiet">${output}</div>`,
+    !failing.length && report && html`<div class="quiet">${report}</div>`,
     !verified && html`<div class="quiet">its peer does not respond, so it may be gone</div>`,
     suspect && html`<div class="quiet">its peer is hard to reach, so it is a last resort</div>`,
   ];

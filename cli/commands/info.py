@@ -15,6 +15,7 @@ from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.mesh_problems import GetMembers, find_problems
 from gossamer.cli.common.options import peer_options
 from gossamer.cli.common.output import brief, moment, number, print_json, show_pairs, terminal
+from gossamer.cli.common.overview import Overview, read_overview
 from gossamer.cli.common.suggestions import render, render_reason, suggest
 from gossamer.peers.inputs import Json, routes
 from gossamer.peers.inputs.older_peers import guess_parts
@@ -81,7 +82,11 @@ def show_info(
         print_json(document)
         return
     get_members = cache(lambda: client.ask(routes.MEMBERS)["members"])
-    findings = _diagnose(client, document, get_members)
+    has_silent = any(document.get("members", {}).get(status) for status in ("dead", "suspect"))
+    overview = read_overview(client) if has_silent and terminal() else Overview()
+    findings = _diagnose(client, document, get_members, overview)
+    if overview.partition:
+        click.secho(harmless(f"{overview.partition}."), bold=True, fg="red")
     _print_summary(document, findings)
     drains = [_drain(drain) for drain in document.get("drains", ())]
     details = [*_disk_note(document, get_members), *_details(document, every=every)]
@@ -97,7 +102,9 @@ def show_info(
         )
 
 
-def _diagnose(client: PeerClient, document: Json, get_members: GetMembers) -> _Findings:
+def _diagnose(
+    client: PeerClient, document: Json, get_members: GetMembers, overview: Overview
+) -> _Findings:
     document = {**document, "other_meshes": other_meshes(document)}
     # Older peers lack some of these fields.
     troubles = [
@@ -105,7 +112,7 @@ def _diagnose(client: PeerClient, document: Json, get_members: GetMembers) -> _F
     ]
     has_unnamed = bool(troubles)  # problems without a clause of their own
     clauses = []
-    problems = list(find_problems(client, document, get_members))
+    problems = list(find_problems(client, document, get_members, overview))
     for problem in problems:
         clauses.append(problem.clause)
         troubles.append((problem.label, problem.names))

@@ -20,6 +20,7 @@ from gossamer.cli.common.missing_service import (
     refused_service,
 )
 from gossamer.cli.common.options import (
+    called_peer,
     failing_first_option,
     instance_argument,
     namespace_option,
@@ -39,6 +40,7 @@ from gossamer.cli.common.output import (
     show,
     terminal,
 )
+from gossamer.cli.common.overview import Overview, read_overview
 from gossamer.cli.common.regions import ALL, FAILOVER, find_regions, region_option
 from gossamer.cli.common.suggestions import render_reason, suggest
 from gossamer.peers.inputs import Json, describe_end, routes
@@ -305,6 +307,9 @@ def _nothing(
 
 # How instances are shown.
 
+# In seconds. The result is printed already, so a hint must not delay the exit for long.
+_HINT_TIMEOUT = 2.0
+
 
 def address(row: Row) -> str:
     """Return `HOST:PORT` of an instance, with an IPv6 host in brackets; or only its host."""
@@ -314,9 +319,14 @@ def address(row: Row) -> str:
     return f"[{host}]:{row.get('port')}" if ":" in host else f"{host}:{row.get('port')}"
 
 
-def note_doubt(found: Row) -> None:
-    """Print why an answer may be out of date or incomplete."""
-    if reasons := found.get("reasons"):
+def note_doubt(found: Row, overview: Overview | None = None) -> None:
+    """Print why an answer may be out of date or incomplete; a terminal first names a partition."""
+    reasons = found.get("reasons")
+    if reasons and overview is None and terminal() and (peer := called_peer()):
+        overview = read_overview(PeerClient(peer, timeout=_HINT_TIMEOUT))
+    if overview and overview.partition:
+        note(f"{overview.partition}.")
+    if reasons:
         from .run import FLAGS
 
         # Two codes may have the same text.

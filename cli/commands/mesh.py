@@ -28,6 +28,7 @@ from gossamer.cli.common.output import (
     show,
     terminal,
 )
+from gossamer.cli.common.overview import Overview, read_overview
 from gossamer.cli.common.readiness import read_readiness
 from gossamer.cli.common.suggestions import suggest
 from gossamer.peers.inputs import Json, routes
@@ -71,7 +72,7 @@ def _path(row: Row) -> str:
 _RELEASE = Column("RELEASE", text("version"), ordinary="", optional=True, rank=5)
 
 MEMBER = (
-    Column("NAME", text("name")),
+    Column("NAME", text("label")),
     Column("ADDRESS", text("address"), narrowest=PLACE),
     Column("STATUS", _status, coloured=True),
     Column("SINCE", lambda row: age(row.get("since")), right=True, optional=True, rank=2),
@@ -113,6 +114,7 @@ def members(
     """List the members of the mesh, as one peer sees them.
 
     \b
+    NAME     in a terminal, a generated name is followed by its service
     STATUS   in a terminal, 'drained' is alive, but out of service
     SINCE    time in this status
     AGE      uptime
@@ -132,12 +134,14 @@ def members(
         if as_json and found != shown:
             print_json(found, indent=None if watch else 2)
         elif not as_json:
-            if watch and terminal():
-                click.clear()
+            overview = Overview()
             if terminal():
                 me = client.ask(routes.INFO)["name"] if me is None else me
-            _show([{**each, "is_self": each["name"] == me} for each in found["members"]])
-            note_doubt(found)
+                overview = read_overview(client)
+                if watch:
+                    click.clear()
+            _show(found["members"], me, overview)
+            note_doubt(found, overview)
         if not watch:
             return
         shown = found
@@ -152,9 +156,13 @@ def _columns(members: list[Json]) -> list[Column]:
     return [release if column is _RELEASE else column for column in MEMBER]
 
 
-def _show(found: list[Json]) -> None:
-    if found:
-        show(_columns(found), sorted(found, key=lambda each: natural(each["name"])))
+def _show(found: list[Json], me: str | None, overview: Overview) -> None:
+    rows = [
+        {**member, "is_self": member["name"] == me, "label": overview.label(member["name"])}
+        for member in sorted(found, key=lambda member: natural(member["name"]))
+    ]
+    if rows:
+        show(_columns(rows), rows)
     else:
         note("No member has this status.")
 

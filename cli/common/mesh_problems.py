@@ -10,6 +10,7 @@ from gossamer.peers.inputs import Json, routes
 from .client import PeerClient
 from .failures import UserError
 from .output import natural, number
+from .overview import Overview
 from .suggestions import suggest
 
 # The names in one line; other commands list all of them.
@@ -30,12 +31,14 @@ class Problem(NamedTuple):
     """The command that ends the problem, if that does not end by itself."""
 
 
-def find_problems(client: PeerClient, info: Json, get_members: GetMembers) -> Iterator[Problem]:
+def find_problems(
+    client: PeerClient, info: Json, get_members: GetMembers, overview: Overview
+) -> Iterator[Problem]:
     """Yield the problems that the peer with this `info` knows, in all readable namespaces."""
     counts = info.get("members", {})
     has_silent = counts.get("dead") or counts.get("suspect")
     members = get_members() if has_silent else []
-    yield from _silent_members(members)
+    yield from _silent_members(members, overview)
 
     listing = _all_services(client)
     services = listing.get("services", [])
@@ -57,13 +60,14 @@ def find_problems(client: PeerClient, info: Json, get_members: GetMembers) -> It
     yield from unavailable_services(info)
 
 
-def _silent_members(members: Sequence[Json]) -> Iterator[Problem]:
+def _silent_members(members: Sequence[Json], overview: Overview) -> Iterator[Problem]:
     unsettled = [member for member in members if not member.get("settled")]
     for status in ("dead", "suspect"):
         if names := [member["name"] for member in unsettled if member["status"] == status]:
             clause = _count(names, "member", f"is {status}", f"are {status}")
             remedy = _forget(names) if status == "dead" else ""
-            yield Problem(clause, status, _some(names, "members", status=status), remedy)
+            labels = [overview.label(name) for name in names]
+            yield Problem(clause, status, _some(labels, "members", status=status), remedy)
 
 
 def failovers(regions: Sequence[Json]) -> Iterator[Problem]:

@@ -191,6 +191,15 @@ _server_name_option = click.option(
 )
 
 
+_PEER = "gossamer.peer"
+
+
+def called_peer() -> PeerAt | None:
+    """Return the argument `peer` of the running command, if it has one."""
+    context = click.get_current_context(silent=True)
+    return None if context is None else context.meta.get(_PEER)
+
+
 def access_options(function: Function) -> Function:
     """Add the credentials, and turn them and `--http` into the argument `peer`."""
     return _access(
@@ -204,7 +213,9 @@ def _access(
     @wraps(function)
     def command(http: Any, **given: Any) -> Any:
         access = {name: given.pop(name) for name in (*ACCESS, "tls_server_name")}
-        return function(**read(http, access), **given)
+        arguments = read(http, access)
+        click.get_current_context().meta[_PEER] = arguments.get("peer")
+        return function(**arguments, **given)
 
     return credential_options(_server_name_option(cast(Function, command)))
 

@@ -237,6 +237,8 @@ class Screen:
             lines.append(_line(f"This data is {age:.0f} s old. {mesh.trouble}", _ERROR))
         elif age > _OLD:
             lines.append(_line(f"This data is {age:.0f} s old.", _ERROR))
+        if mesh.overview.partition:
+            lines.append(_line(harmless(mesh.overview.partition), _ERROR))
         lines += [
             _line(harmless(f"{problem.clause}: {problem.names}"), _ERROR)
             for problem in unavailable_services(info)
@@ -282,7 +284,7 @@ class Screen:
             if is_out_of_service(member):
                 letter += DRAINED
                 style = _PLANNED if member["status"] == "alive" else style
-            text = f" {letter} {harmless(str(member['name']))} "
+            text = f" {letter} {harmless(self._mesh.overview.label(member['name']))} "
             more = f" and {left} more"
             if len(lines[-1]) + len(text) + 1 > width - (len(more) if len(lines) == most else 0):
                 if len(lines) == most:

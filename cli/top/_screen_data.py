@@ -13,6 +13,8 @@ from click import ClickException
 
 from gossamer.cli.common.client import PeerClient
 from gossamer.cli.common.output import natural
+from gossamer.cli.common.overview import Overview, read_overview
+from gossamer.gossip import is_generated_name
 from gossamer.peers.inputs import Json, routes
 
 # In seconds.
@@ -42,6 +44,7 @@ class MeshView:
         self._counters: tuple[float, Mapping[str, int]] | None = None
         self.info: Json = {}
         self.members: Sequence[Json] = ()
+        self.overview = Overview()
         self.services: Sequence[Json] = ()
         self.unverified: Mapping[str, int] = {}
         """The number of instances of each service that are UP, but unverified."""
@@ -106,6 +109,7 @@ class MeshView:
             services = _in_order(listed["services"], "name")
             unverified = listed.get("unverified", {})  # earlier versions do not send it
             failing = listed.get("failing", {})
+            self.overview = read_overview(client) if _needs_overview(members) else Overview()
         else:
             info["root"] = self.info["root"]  # the screen compares it with those of the members
         instances: Sequence[Json] = ()
@@ -151,6 +155,13 @@ class MeshView:
                     self.changed.set()
             except ClickException:
                 self._closed.wait(_AGAIN)
+
+
+def _needs_overview(members: Sequence[Json]) -> bool:
+    return any(
+        member["status"] in {"dead", "suspect"} or is_generated_name(member["name"])
+        for member in members
+    )
 
 
 def _in_order(rows: Sequence[Json], name: str) -> list[Json]:

@@ -247,6 +247,7 @@ def query(
 
 INFO = RequestLine("GET", "/v1/info")
 MEMBERS = RequestLine("GET", "/v1/members")
+OVERVIEW = RequestLine("GET", "/v1/overview")
 REGIONS = RequestLine("GET", "/v1/regions")
 CONVERGENCE = RequestLine("GET", "/v1/convergence")
 OPENAPI = RequestLine("GET", "/v1/openapi.json")

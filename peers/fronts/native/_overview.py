@@ -23,8 +23,11 @@ from gossamer.peers.model import (
     MemberJson,
     ServiceSummary,
     SummaryJson,
+    is_generated_name,
+    one_name,
 )
-from gossamer.peers.model.api import BoundedMap, Catalog, Operator
+from gossamer.peers.model.api import BoundedMap, Catalog, Operator, unguarded
+from gossamer.peers.model.keepers import server_of
 from gossamer.peers.system.http import (
     Answer,
     Contract,
@@ -47,6 +50,7 @@ _ROWS = 2500
 PROBLEMS = 50
 REMOVED = 2000
 """The removed names that are remembered; a caller that has missed more gets all rows."""
+_NAMED_SERVICES = 4
 _VIEWS = 16
 _ANSWERS = 4
 # Rows or events in one slice, which takes a few milliseconds.
@@ -59,6 +63,9 @@ class OverviewMemberJson(MemberJson):
     in_sync: Annotated[bool, "Whether its digest is that of this peer."]
     cut_off: Annotated[bool, "Whether it is on the other side of a partition."]
     failing: Annotated[int, "How many of its instances that you may read fail."]
+    services: NotRequired[
+        Annotated[list[str], "If its name is generated: the first few services that it runs."]
+    ]
 
 
 class OverviewServiceJson(SummaryJson):
@@ -183,7 +190,8 @@ class View:
         yield
         cut_off = {name for each in problems if each.kind == "partition" for name in each.members}
         failing = Counter(x.owner for lack in lacks if not lack.is_planned for x in lack.instances)
-        yield from self._put_members(members, synced, cut_off, failing)
+        readable = {service.name for service in services}
+        yield from self._put_members(members, synced, cut_off, failing, readable)
         delays = (each.delay_p50 for each in reversed(self._catalog.convergence()))
         head = {
             "version": f"{self._life}-{self._version}",
@@ -216,19 +224,27 @@ class View:
                 yield
 
     def _put_members(
-        self, members: list[MemberInfo], synced: set[str], cut_off: set[str], failing: Counter[str]
+        self,
+        members: list[MemberInfo],
+        synced: set[str],
+        cut_off: set[str],
+        failing: Counter[str],
+        readable: set[str],
     ) -> Iterator[None]:
         for number, each in enumerate(members, 1):
             in_sync, is_cut_off = each.name in synced, each.name in cut_off
+            services = self._services_at(each.name, readable)
             # Times are converted from a monotonic clock, so their last digits wander.
             state = (
                 each.address, each.status, each.incarnation, each.epoch, each.zone, each.instances,
                 each.path, each.path_way, each.conflict, each.rtt, each.version,
-                each.drains, each.drained, each.settled,
+                each.drains, each.drained, each.settled, services,
                 each.maintenance, in_sync or each.root, round(each.since or 0), is_cut_off,
                 each.clock_offset is None or round(each.clock_offset, 1), failing[each.name],
             )  # fmt: skip
-            show = partial(_member, each, failing[each.name], in_sync=in_sync, cut_off=is_cut_off)
+            show = partial(
+                _member, each, failing[each.name], services, in_sync=in_sync, cut_off=is_cut_off
+            )
             try:
                 self._members.put(each.name, state, self._version, show)
             except Exception as error:  # noqa: BLE001 - one member must not hide the others
@@ -236,6 +252,13 @@ class View:
             if number % _SLICE == 0:
                 yield
         self._members.keep_only({each.name for each in members}, self._version)
+
+    def _services_at(self, member: str, readable: set[str]) -> list[str]:
+        """Return the services by which people recognize a member that they have not named."""
+        if not (is_generated_name(member) or server_of(member)):
+            return []
+        spelled = {service for service, _ in unguarded(self._catalog).names_at(member)}
+        return sorted(readable.intersection(map(one_name, spelled)))[:_NAMED_SERVICES]
 
     def _read_services(self, services: list[ServiceSummary]) -> Iterator[None]:
         lacks, work = {}, 0
@@ -258,8 +281,12 @@ class View:
         self._services.keep_only({each.name for each in services}, self._version)
 
 
-def _member(member: MemberInfo, failing: int, *, in_sync: bool, cut_off: bool) -> object:
+def _member(
+    member: MemberInfo, failing: int, services: list[str], *, in_sync: bool, cut_off: bool
+) -> object:
     shown = {**member.to_json(), "root": None if in_sync else member.root}
+    if services:
+        shown["services"] = services
     return {**shown, "in_sync": in_sync, "cut_off": cut_off, "failing": failing}
 
 

@@ -17,7 +17,7 @@ function toRow(member, info) {
   const release = releaseOf(member);
   const said = remarks(member);
   const states = new Set([!member.settled && member.status, state === "new" ? "alive" : state, (member.maintenance || member.drains?.length > 0) && "maintenance"]);
-  const words = [member.name, member.address, member.zone, release, member.status, text, said].join("\n").toLowerCase();
+  const words = [member.name, member.services, member.address, member.zone, release, member.status, text, said].join("\n").toLowerCase();
   // Among those in sync, one with a remark or a failing instance comes first.
   const rank = WORST_FIRST.indexOf(kind === "good" ? "synced" : state) - (said || member.failing ? 0.5 : 0);
   return { member, kind, text, release, said, states, words, rank };
@@ -66,8 +66,9 @@ export function Members() {
       name: "Name",
       main: true,
       sortBy: ({ member }) => member.name,
-      cell: ({ member: { name } }) =>
+      cell: ({ member: { name, services } }) =>
         html`<a href=${link("members", name)}><bdi>${name}</bdi></a>
+          ${services && html` <bdi class="quiet">(${services.join(", ")})</bdi>`}
           ${name === info.name && html` <span class="tag">this peer</span>`}`,
     },
     { name: "Status", main: true, sortBy: (row) => row.rank, cell: (row) => html`<${Status} value=${row.text} kind=${row.kind} />` },

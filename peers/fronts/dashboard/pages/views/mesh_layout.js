@@ -18,7 +18,7 @@ const WIDEST = 132;
 /** From this distance between members, their names fit below them. */
 export const NAMED = 44;
 // The distance between the rows of a honeycomb, as a share of that between its cells.
-const ROW = 0.88;
+export const ROW = 0.88;
 const PLANS = 8;
 
 const plans = new Map();

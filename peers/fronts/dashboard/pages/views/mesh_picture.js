@@ -7,7 +7,7 @@ import { html, useLayoutEffect, useMemo, useRef, useState } from "../vendor/htm-
 import { link } from "../state/address.js";
 import { standing, STANDINGS } from "../state/members.js";
 import { duration, milliseconds, useMesh } from "../parts/common.js";
-import { arrange, NAMED } from "./mesh_layout.js";
+import { arrange, NAMED, ROW } from "./mesh_layout.js";
 import { count, Rift, SHAPES, shorten, useSize, Zone } from "./mesh_shapes.js";
 import { RegionPicture } from "./region_picture.js";
 
@@ -31,7 +31,7 @@ export function MeshPicture() {
   const healing = followHealing(members, beyond);
   const sides = [members.filter((member) => !beyond.has(member)), [...beyond]].filter((side) => side.length);
   // Most changes of the mesh are invisible here, and 2,000 members take long to draw.
-  const looks = members.map((each) => [each.name, each.zone, standing(each, info).state, each.path, each.path_way, each.rtt, beyond.has(each)]).join();
+  const looks = members.map((each) => [each.name, each.services, each.zone, standing(each, info).state, each.path, each.path_way, each.rtt, beyond.has(each)]).join();
   const drawing = useMemo(() => {
     if (!(size?.width > 120 && sides.length)) return null;
     return html`<${Drawing} plan=${arrange(sides, size.width, size.height)} width=${size.width} info=${info} back=${healing.back} />`;
@@ -66,14 +66,20 @@ function Drawing({ plan, width, info, back }) {
   const point = useRef(null);
   const isNamed = pitch >= NAMED;
   const isRoomy = pitch >= 2 * NAMED;
-  const radius = isNamed ? Math.min(pitch * 0.27, 30) : Math.min(13, pitch * 0.45);
+  // A generated name has its service in a second line, for which the marks make room.
+  const hasServices = cards.some(({ members }) => members.some(({ services }) => services));
+  const lineHeight = isRoomy ? 16 : 12;
+  const labelHeight = hasServices ? 2 * lineHeight : lineHeight;
+  const radius = isNamed ? Math.min(pitch * 0.27, 30, (pitch * ROW - labelHeight - 2) / 2.2) : Math.min(13, pitch * 0.45);
+  const caption = ({ member, x, y }, line, kind, text) => html`<text key=${member.name} class=${kind} y=${radius * 1.2 + line * lineHeight}
+    style=${{ transform: `translate(${x}px, ${y}px)` }}>${shorten(text, pitch / (isRoomy ? 8.4 : 6.4))}</text>`;
   const places = new Map();
   // Once for each plan: its rows must not be compared with a later digest.
   const standings = useMemo(() => new Map(cards.flatMap(({ members }) => members.map((each) => [each.name, standing(each, info)]))), [plan]);
   for (const card of cards) {
     for (const member of card.members) {
       const { x, y } = card.cellOf(member.name);
-      places.set(member.name, { member, ...standings.get(member.name), card, x, y: isNamed ? y - 6 : y });
+      places.set(member.name, { member, ...standings.get(member.name), card, x, y: isNamed ? y - labelHeight / 2 : y });
     }
   }
   const own = places.get(info.name);
@@ -111,7 +117,7 @@ function Drawing({ plan, width, info, back }) {
           const { member, state, text, x, y } = place;
           const { name, zone } = member;
           const isOwn = name === info.name;
-          const label = [name, isOwn && "this peer", text, zone && `zone ${zone}`, hasFault(member) && fault(member)];
+          const label = [name, member.services && `runs ${member.services.join(", ")}`, isOwn && "this peer", text, zone && `zone ${zone}`, hasFault(member) && fault(member)];
           return html`<a key=${name} href=${link("members", name)} data-member=${name} data-state=${state}
             class=${`mesh-member ${back.has(name) ? "back" : ""} ${striking.has(place) ? "striking" : ""}`} tabindex=${name === stop ? 0 : -1}
             aria-label=${label.filter(Boolean).join(", ")} style=${{ transform: `translate(${x}px, ${y}px)` }}>
@@ -121,8 +127,8 @@ function Drawing({ plan, width, info, back }) {
         })}
       </g>
       <g aria-hidden="true">
-        ${isNamed && all.map(({ member: { name }, x, y }) => html`<text key=${name} class=${name === info.name ? "mesh-name own" : "mesh-name"}
-          y=${radius * 1.2 + (isRoomy ? 16 : 12)} style=${{ transform: `translate(${x}px, ${y}px)` }}>${shorten(name, pitch / (isRoomy ? 8 : 6.2))}</text>`)}
+        ${isNamed && all.map((place) => caption(place, 1, place === own ? "mesh-name own" : "mesh-name", place.member.name))}
+        ${isNamed && all.map((place) => place.member.services && caption(place, 2, "mesh-service", place.member.services[0]))}
       </g>
       <g aria-hidden="true">${faulty.map(({ x, y }) => html`<circle class="mesh-fault ring" cx=${x} cy=${y} r=${Math.max(5, radius * 1.2 + 1.5)} />`)}</g>
       ${own && html`<g class="mesh-own" aria-hidden="true" style=${{ transform: `translate(${own.x}px, ${own.y}px)` }}>
@@ -201,6 +207,7 @@ function Facts({ point, places, radius }) {
   const member = members.find((each) => each.name === name) ?? place.member;
   const { kind, text } = standing(member, info);
   const facts = [
+    ["Runs", member.services?.join(", ")],
     ["Zone", member.zone],
     ["Address", member.address],
     ["Instances", count(member.instances ?? 0)],

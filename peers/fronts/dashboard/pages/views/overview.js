@@ -229,9 +229,14 @@ function Problem({ problem, now, children }) {
 }
 
 function Names({ view, label, names, count }) {
+  const { members } = useMesh();
   if (!count) return null;
+  const runs = (name) => {
+    const services = view === "members" && members.find((member) => member.name === name)?.services;
+    return services && ` (${services.join(", ")})`;
+  };
   return html`${" "}<span class="quiet">
-      ${label}${count > 1 && "s"}:${names.map((name, place) => html`${place ? ", " : " "}<a href=${link(view, name)}><bdi>${name}</bdi></a>`)}
+      ${label}${count > 1 && "s"}:${names.map((name, place) => html`${place ? ", " : " "}<a href=${link(view, name)}><bdi>${name}</bdi></a>${runs(name)}`)}
       ${count > names.length && html` and <a href=${link(view)}>${figure(count - names.length)} more</a>`}.
     </span>`;
 }

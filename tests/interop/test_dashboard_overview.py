@@ -23,7 +23,7 @@ def test_a_failing_service_is_the_verdict_without_scrolling(page: Page, demo: st
         worst = page.locator(".problem").first
         expect(worst.locator("code")).to_have_text("<b>no paper</b>")
         expect(worst.get_by_role("link", name="fax")).to_have_attribute("href", "#/services/fax")
-        expect(page.get_by_role("heading", name="Latest events")).to_be_in_viewport()
+        expect(page.get_by_role("heading", name="Important events")).to_be_in_viewport()
         assert page.evaluate("document.documentElement.scrollHeight") <= 650
     finally:
         send(instance, "DELETE")

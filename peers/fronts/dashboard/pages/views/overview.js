@@ -51,11 +51,14 @@ export function Overview() {
       </section>
       <section class="card latest" aria-labelledby="events-title">
         <header>
-          <h2 id="events-title">Latest events</h2>
+          <h2 id="events-title">Important events</h2>
           <a href=${link("events")}>All events</a>
         </header>
         <div class="overview-scroll" tabindex="0" role="group" aria-labelledby="events-title">
-          <${EventList} important most=${20}><${EventList} most=${20} /><//>
+          <${EventList} important most=${20}>
+            <p class="quiet">There are none. The latest routine events:</p>
+            <${EventList} most=${20} />
+          <//>
         </div>
       </section>
     </div>

@@ -307,6 +307,8 @@ def _read(text: str) -> dict[str, Any]:
         raise click.BadParameter(f"a quotation mark in {text!r} is not closed.") from None
     if not words:
         raise click.BadParameter("the check is empty; give one such as http=/health.")
+    if words[0].startswith(("/", "http://", "https://")):
+        raise click.BadParameter(f"the check has no kind; did you mean http={words[0]}?")
     found: dict[str, Any] = {}
     for word in words:
         name, equals, value = word.partition("=")

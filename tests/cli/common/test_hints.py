@@ -74,3 +74,10 @@ def test_an_id_without_its_service(command):
 
 def test_a_report_without_a_status():
     assert "Missing argument 'UP|" in gossamer("report", "orders", "o1").err
+
+
+@pytest.mark.parametrize("target", ["/health", "/health?full=1", "http://127.0.0.1:80/health"])
+def test_a_check_without_a_kind_suggests_http(target):
+    result = gossamer("register", "web", "--port", "80", "--check", target)
+    assert result.code == 2
+    assert f"did you mean http={target}?" in result.err

@@ -1,9 +1,14 @@
 """Explains why a caller finds too few instances, for the errors of calls and of `wait_for`."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from string import ascii_lowercase
 
-from gossamer.peers.model import Effect, Instance, Lookup, with_effect
+from gossamer.peers.model import Effect, Instance, Lookup, ServiceSummary, with_effect
+
+# A shorter name is one letter away from too many others, so only exchanged letters count in it.
+# A longer one takes too long.
+_LEAST, _MOST = 4, 64
 
 
 def explain_absence(lookup: Lookup, instances: Sequence[Instance]) -> str | None:
@@ -15,9 +20,43 @@ def explain_absence(lookup: Lookup, instances: Sequence[Instance]) -> str | None
     return None if lookup.meant is None else f"did you mean {lookup.meant}?"
 
 
-def explain_timeout(lookup: Lookup) -> str:
-    """Return the end of the error of `wait_for`; the lookup has instances of any status."""
-    return explain_absence(lookup, lookup) or "wait longer"
+def explain_timeout(lookup: Lookup, services: Iterable[ServiceSummary]) -> str:
+    """Return the end of the error of `wait_for`; the lookup has instances of any status.
+
+    `services` are those of its namespace.
+    """
+    if cause := explain_absence(lookup, lookup):
+        return cause
+    meant = find_slip(lookup, {service.name for service in services}.__contains__)
+    return "wait longer" if meant is None else f"did you mean {meant}?"
+
+
+def find_slip(lookup: Lookup, knows: Callable[[str], bool]) -> str | None:
+    """Return a known service whose name differs by one letter from that of an unknown one."""
+    if lookup or lookup.meant is not None or knows(lookup.service):
+        return None
+    return next(filter(knows, _one_letter_off(lookup.service)), None)
+
+
+def _one_letter_off(name: str) -> Iterator[str]:
+    """Yield all names that differ by one slip: a letter too many, too few, wrong, or exchanged.
+
+    Digits are no letters: `web-2` is not a slip for `web-1`.
+    """
+    if len(name) > _MOST:
+        return
+    for at in range(len(name) + 1):
+        before, after = name[:at], name[at:]
+        if after[1:]:
+            yield before + after[1] + after[0] + after[2:]
+        if len(name) < _LEAST:
+            continue
+        if after and not after[0].isdigit():
+            yield before + after[1:]
+            for letter in ascii_lowercase:
+                yield before + letter + after[1:]
+        for letter in ascii_lowercase:
+            yield before + letter + after
 
 
 def _describe(instances: list[Instance]) -> str:

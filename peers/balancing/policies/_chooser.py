@@ -1,8 +1,7 @@
 """Chooses one instance of a lookup, for callers that do not report how the call ends."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from random import Random
-from string import ascii_lowercase
 from typing import TYPE_CHECKING, NamedTuple
 
 from gossamer.peers.inputs.ranking import keep_serving
@@ -18,7 +17,7 @@ from gossamer.peers.model import (
     read_region,
 )
 
-from ._absence import explain_absence
+from ._absence import explain_absence, find_slip
 from ._picker import Target
 from ._policies import Policy, PolicyName, read_policy
 
@@ -200,10 +199,6 @@ class Chooser:
         return pick
 
 
-# A shorter name is one letter away from too many others; a longer one takes too long.
-_LEAST, _MOST = 4, 64
-
-
 def name_slip(
     error: NoInstanceError, found: Lookup, wished: Filter, knows: Callable[[str], bool]
 ) -> NoInstanceError:
@@ -211,26 +206,5 @@ def name_slip(
 
     Lookups do not search for it, since it takes some 0.2 ms.
     """
-    if found or found.meant is not None or knows(found.service):
-        return error
-    meant = next(filter(knows, _one_letter_off(found.service)), None)
+    meant = find_slip(found, knows)
     return error if meant is None else nothing(Lookup(found.service, meant=meant), wished)
-
-
-def _one_letter_off(name: str) -> Iterator[str]:
-    """Yield all names that differ by one slip: a letter too many, too few, wrong, or exchanged.
-
-    Digits are no letters: `web-2` is not a slip for `web-1`.
-    """
-    if not _LEAST <= len(name) <= _MOST:
-        return
-    for at in range(len(name) + 1):
-        before, after = name[:at], name[at:]
-        if after[1:]:
-            yield before + after[1] + after[0] + after[2:]
-        if after and not after[0].isdigit():
-            yield before + after[1:]
-            for letter in ascii_lowercase:
-                yield before + letter + after[1:]
-        for letter in ascii_lowercase:
-            yield before + letter + after

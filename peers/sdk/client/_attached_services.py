@@ -34,6 +34,7 @@ from gossamer.peers.model import (
     Registration,
     RegistrationFields,
     ServiceFields,
+    ServiceSummary,
     Traffic,
     Unavailable,
     WaitTimeout,
@@ -45,6 +46,7 @@ from gossamer.peers.model import (
     full_name,
     one_name,
     read_region,
+    split_name,
 )
 from gossamer.peers.sdk.delegation import delegated
 
@@ -77,6 +79,8 @@ _DISTANCES_POLL, _FOR_MEMBER = 2.0, 0.01
 _DISTANCES_WAIT = 0.25
 # The most instances that a line of the log names.
 _NAMED = 5
+# In seconds. A request blocks the caller's event loop, as a first read does.
+_HINT_TIMEOUT = 0.25
 
 
 def _is_namespace(name: str | None) -> bool:
@@ -276,10 +280,20 @@ class AttachedServices:
             from gossamer.peers.balancing.policies import explain_timeout
 
             topic = self._topic(name, region, wait=False)
-            return explain_timeout(self._replica.lookup(topic, name, all=True))
+            lookup = self._replica.lookup(topic, name, all=True)
+            return explain_timeout(lookup, () if lookup else self._services_beside(name, region))
 
         result = partial(self.lookup, name, region=region)
         return Wait(is_enough, result, too_few(name, count), remedy)
+
+    def _services_beside(self, service: str, region: str) -> Sequence[ServiceSummary]:
+        """Return the services of the same namespace, or none unless the peer responds at once."""
+        link = self._attachment.link
+        request = requests.services(split_name(service)[0], region=region)
+        try:
+            return link.finish(link.submit(request, _HINT_TIMEOUT))
+        except GossamerError:
+            return ()
 
     def _differs(self, service: str | None, index: int, region: str | None) -> Wait[int]:
         result = partial(self.index, service, region=region)

@@ -35,7 +35,15 @@ from typing import (
 
 import trio
 
-from gossamer.peers.model import FAILOVER, BadInput, Effect, WaitTimeout, hide_self, with_effect
+from gossamer.peers.model import (
+    FAILOVER,
+    BadInput,
+    Effect,
+    WaitTimeout,
+    hide_self,
+    split_name,
+    with_effect,
+)
 from gossamer.peers.model.api import Operation, Operations, Runs
 from gossamer.peers.runtime.peer import runs_trio
 from gossamer.peers.sdk.delegation import DELEGATED, Delegation
@@ -335,7 +343,9 @@ def _remedy(method: str, target: Any, arguments: Mapping[str, Any]) -> str:
         from gossamer.peers.balancing.policies import explain_timeout
 
         scope = {"namespace": arguments["namespace"], "region": arguments["region"] or FAILOVER}
-        return explain_timeout(target.lookup(arguments["service"], all=True, **scope))
+        lookup = target.lookup(arguments["service"], all=True, **scope)
+        services = target.services(split_name(lookup.service)[0], region=arguments["region"])
+        return explain_timeout(lookup, services)
     if method in {"joined", "settled"}:
         reasons = with_effect(target.condition().reasons, Effect.NOT_JOINED)
         return reasons[0].text if reasons else "wait longer"

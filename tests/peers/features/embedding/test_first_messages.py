@@ -138,3 +138,25 @@ def test_an_attached_helper_warns_only_if_its_peer_is_slow_to_join(caplog, monke
     warnings = "".join(line.message for line in caplog.records if line.levelname == "WARNING")
     assert ("no peer is ready" in warnings) == is_slow
     assert "its registration" not in warnings
+
+
+@pytest.mark.long
+@pytest.mark.sockets
+@pytest.mark.extras
+def test_each_handle_suggests_the_service_that_a_wait_has_misspelled(monkeypatch):
+    monkeypatch.setattr("gossamer.peers.sdk.client._attached_services._HINT_TIMEOUT", 30)
+    remedies = {
+        "wbe": "did you mean web",
+        "staging/ordrs": "did you mean staging/orders",
+        "ordrs": "wait longer",
+        "web": "wait longer",
+    }
+    http = free_address()
+    with run_in_thread(PeerConfig(bind="127.0.0.1:0", http=http)) as peer:
+        peer.register("web", port=8000)
+        peer.register("orders", port=8001, namespace="staging")
+        with attach(http) as attached, Client(http) as client:
+            for handle in (peer, attached, client):
+                for service, remedy in remedies.items():
+                    with pytest.raises(WaitTimeout, match=remedy):
+                        handle.wait_for(service, count=2, timeout=0.01)

@@ -20,6 +20,8 @@ export const NAMED = 44;
 // The distance between the rows of a honeycomb, as a share of that between its cells.
 export const ROW = 0.88;
 const PLANS = 8;
+// A picture of up to this many members grows, up to this height, until they are this far apart.
+const LEGIBLE = { members: 20, height: 720, pitch: 51 };
 
 const plans = new Map();
 
@@ -37,6 +39,16 @@ export function arrange(sides, width, height) {
   plans.set(key, plan);
   if (plans.size > PLANS) plans.delete(plans.keys().next().value);
   return { ...plan, cards: plan.cards.map((card, place) => seat(card, all[place].members)) };
+}
+
+/** Return the least height at which all members have their names; 0 if there are too many. */
+export function heightForNames(sides, width) {
+  if (sides.flat().length > LEGIBLE.members) return 0;
+  const groups = sides.map(byZone);
+  for (let height = 120; height <= LEGIBLE.height; height += 10) {
+    if (layOut(groups, width, height).every(({ pitch }) => pitch >= LEGIBLE.pitch)) return height;
+  }
+  return 0;
 }
 
 function byZone(members) {
@@ -63,14 +75,18 @@ function seat(card, members) {
 
 function makePlan(groups, width, least) {
   for (let height = least; ; height += Math.max(40, height >> 3)) {
-    const boxes = groups.length > 1 ? split(groups, width, height) : [{ x: 1, y: 0, width: width - 2, height: height - 1 }];
-    const sides = boxes.map((box, side) => ({ ...box, ...bestRows(groups[side], groups.length > 1 ? inside(box) : box) }));
+    const sides = layOut(groups, width, height);
     const pitch = Math.min(...sides.map((side) => side.pitch));
     // A picture that is too small for its zones grows.
     if (pitch < 3) continue;
     const cards = sides.flatMap(({ cards }, side) => cards.map((card) => ({ ...card, side, cells: honeycomb(card, pitch), seats: new Map() })));
     return { height, pitch, sides, cards };
   }
+}
+
+function layOut(groups, width, height) {
+  const boxes = groups.length > 1 ? split(groups, width, height) : [{ x: 1, y: 0, width: width - 2, height: height - 1 }];
+  return boxes.map((box, side) => ({ ...box, ...bestRows(groups[side], groups.length > 1 ? inside(box) : box) }));
 }
 
 /** Return the boxes of the two sides: beside each other or, on a phone, one above the other. */
@@ -95,7 +111,8 @@ function bestRows(groups, box) {
   for (let rows = 1; rows === 1 || rows <= Math.min(groups.length, box.height / CARD.height); rows++) {
     const cards = inRows(groups, box, rows);
     const pitch = Math.min(...cards.map(widestPitch));
-    const merit = rows === 1 ? pitch * 1.3 : pitch; // one row has the clearest lines
+    // One row has the clearest lines, but names matter more.
+    const merit = (rows === 1 ? pitch * 1.3 : pitch) + (pitch >= LEGIBLE.pitch ? WIDEST : 0);
     if (!best || merit > best.merit) best = { cards, pitch, merit, rows };
   }
   return best;

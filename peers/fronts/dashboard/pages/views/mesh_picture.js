@@ -7,7 +7,7 @@ import { html, useLayoutEffect, useMemo, useRef, useState } from "../vendor/htm-
 import { link } from "../state/address.js";
 import { standing, STANDINGS } from "../state/members.js";
 import { duration, milliseconds, useMesh } from "../parts/common.js";
-import { arrange, NAMED, ROW } from "./mesh_layout.js";
+import { arrange, heightForNames, NAMED, ROW } from "./mesh_layout.js";
 import { count, Rift, SHAPES, shorten, useSize, Zone } from "./mesh_shapes.js";
 import { RegionPicture } from "./region_picture.js";
 
@@ -22,7 +22,7 @@ const FAULT_LINES = 12;
 // In milliseconds: how long the picture says that a partition has healed.
 const HEALED = 60_000;
 
-/** The picture with its legend; it fills the box that it is given. */
+/** The picture with its legend; it fills the box that it is given, and enlarges it if names need that. */
 export function MeshPicture() {
   const { info, members } = useMesh();
   const stage = useRef(null);
@@ -32,13 +32,15 @@ export function MeshPicture() {
   const sides = [members.filter((member) => !beyond.has(member)), [...beyond]].filter((side) => side.length);
   // Most changes of the mesh are invisible here, and 2,000 members take long to draw.
   const looks = members.map((each) => [each.name, each.services, each.zone, standing(each, info).state, each.path, each.path_way, each.rtt, beyond.has(each)]).join();
+  const canDraw = size?.width > 120 && sides.length > 0;
+  const minHeight = useMemo(() => (canDraw ? heightForNames(sides, size.width) : 0), [looks, size?.width]);
   const drawing = useMemo(() => {
-    if (!(size?.width > 120 && sides.length)) return null;
+    if (!canDraw) return null;
     return html`<${Drawing} plan=${arrange(sides, size.width, size.height)} width=${size.width} info=${info} back=${healing.back} />`;
   }, [looks, size, healing.text, info.name]);
   return html`<div class="mesh-picture">
     <${RegionPicture} info=${info} />
-    <div class="mesh-stage" ref=${stage}>${drawing}</div>
+    <div class="mesh-stage" ref=${stage} style=${{ minHeight: `${minHeight}px` }}>${drawing}</div>
     <${Legend} members=${members} info=${info} news=${healing.text} />
   </div>`;
 }
@@ -71,8 +73,11 @@ function Drawing({ plan, width, info, back }) {
   const lineHeight = isRoomy ? 16 : 12;
   const labelHeight = hasServices ? 2 * lineHeight : lineHeight;
   const radius = isNamed ? Math.min(pitch * 0.27, 30, (pitch * ROW - labelHeight - 2) / 2.2) : Math.min(13, pitch * 0.45);
+  const room = pitch / (isRoomy ? 8.4 : 6.4);
+  // An ellipsis is as wide as two letters.
+  const fitted = (text) => shorten(text, text.length > room ? room - 1 : room);
   const caption = ({ member, x, y }, line, kind, text) => html`<text key=${member.name} class=${kind} y=${radius * 1.2 + line * lineHeight}
-    style=${{ transform: `translate(${x}px, ${y}px)` }}>${shorten(text, pitch / (isRoomy ? 8.4 : 6.4))}</text>`;
+    style=${{ transform: `translate(${x}px, ${y}px)` }}>${fitted(text)}</text>`;
   const places = new Map();
   // Once for each plan: its rows must not be compared with a later digest.
   const standings = useMemo(() => new Map(cards.flatMap(({ members }) => members.map((each) => [each.name, standing(each, info)]))), [plan]);

@@ -109,3 +109,18 @@ def test_the_lists_pass_axe(page: Page, demo: str, view: str) -> None:
     page.goto(f"{demo}/#/{view}?q=flavour")
     expect(names(page)).to_have_count(2)
     assert violations(page) == []
+
+
+def test_the_output_of_a_passing_check_is_no_reason(page, demo):
+    instance = f"{demo}/v1/services/fax/instances/fax-1"
+    send(instance, "PUT", {"port": 80})
+    try:
+        page.goto(f"{demo}/#/services/fax")
+        table, passed = page.locator(".instances"), "GET http://fax/: 200 OK: <!DOCTYPE HTML>"
+        send(f"{instance}/report", "PUT", {"status": "UP", "output": f"it is slow, 3 s: {passed}"})
+        expect(table).to_contain_text("it is slow")
+        send(f"{instance}/report", "PUT", {"status": "UP", "output": passed})
+        expect(table).not_to_contain_text("it is slow")
+        expect(page.locator("main")).not_to_contain_text("DOCTYPE")
+    finally:
+        send(instance, "DELETE")

@@ -249,3 +249,16 @@ async def test_a_lost_region_needs_attention_until_it_returns(autojump_clock) ->
         world.heal()
         await until(lambda: peer.regions()[1].status == "up", 60)
         assert await problems(lab) == []
+
+
+async def test_a_generated_name_comes_with_its_current_services(autojump_clock):
+    async with mesh(1) as (town, (named,), lab):
+        embedded = await town.start(2, name="vm-0eea3c85")
+        await embedded.joined()
+        named.register("db", port=80)
+        for service in ("orders", "thumbs"):
+            embedded.register(service, port=80, id="1")
+            await trio.sleep(2)
+            members = (await ask(lab))["members"]["changed"]
+            assert [member.get("services") for member in members] == [None, [service]]
+            embedded.deregister(service, "1")

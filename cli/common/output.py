@@ -40,14 +40,17 @@ def note(text: str) -> None:
 _WORD = r" *(?:'gossamer (?:(?! 'gossamer ).)*'\S*|(?:gossamer|pip) .*|'[^']*'\S*|\S+)"
 
 
-def wrapped(text: str, *, err: bool = False, indent: int = 0) -> str:
-    """Return a line for stdout or stderr; a terminal gets it broken between words."""
+def wrapped(text: str, *, err: bool = False, indent: int = 0, margin: int = 0) -> str:
+    """Return a line for stdout or stderr; a terminal gets it broken between words.
+
+    Further lines begin with `indent` spaces. Other text takes `margin` columns of each line.
+    """
     stream = sys.stderr if err else sys.stdout
     if not (stream and stream.isatty()):
         return text
     from shutil import get_terminal_size
 
-    width = get_terminal_size().columns
+    width = get_terminal_size().columns - margin
     lines = [""]
     for word in re.findall(_WORD, text):
         if lines[-1] and len(click.unstyle(lines[-1] + word)) > width:
@@ -198,8 +201,10 @@ def show_pairs(pairs: Sequence[tuple[str, str]], style: str = "", name_width: in
     table = Table.grid(padding=(0, 2))
     table.add_column(style="cyan", no_wrap=True)
     table.add_column(overflow="fold")
+    margin = max(name_width, *(len(name) for name, _ in pairs)) + GAP
     for name, value in pairs:
-        table.add_row(name.ljust(name_width), Text(harmless(value), style=STYLES.get(value, style)))
+        lines = wrapped(harmless(value), margin=margin)
+        table.add_row(name.ljust(name_width), Text(lines, style=STYLES.get(value, style)))
     console().print(table)
 
 

@@ -171,7 +171,7 @@ class Operator(Protocol):
 
         Their instances are removed too. With `never_heard`, remove members that never responded;
         each is probed first, and stays if it responds.
-        Live members take their keys over; unlike the command, this call does not wait for that.
+        Live members take their keys over; a call over HTTP waits up to 8 s for that.
         Raises `NotFound`, or `Conflict` for a member that is alive, with nothing changed.
         """
         ...

@@ -110,8 +110,8 @@ class WriteAcks(Component):
         write_ack = self._open.get(sequence)
         if write_ack is not None and not write_ack.complete and source in self._table.rows:
             write_ack.holders[source] = None
-            if write_ack.complete:
-                del self._open[sequence]
+        if write_ack is not None and write_ack.complete:
+            del self._open[sequence]
 
     def _repeat(self, request: _SharedRequest, now: float) -> None:
         for sequence, write_ack in list(request.write_acks.items()):

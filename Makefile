@@ -118,7 +118,7 @@ WAITING := -n 5 $(BY_FILE)
 # `make test DURATIONS=FOLDER` prints the slowest tests, and writes the time of each.
 TIMED = $(if $(DURATIONS),--durations-file=$(DURATIONS)/$@.csv)
 
-CHECKS := docs newest behavior outside-ci-files outside-ci-lab interop-all lowest macos windows fleet
+CHECKS := docs newest behavior outside-ci-files outside-ci-lab interop-all lowest macos windows handovers fleet
 
 # It continues after a failure, so that one run shows all of them, and adds a line for each part to
 # build/release-check.txt.
@@ -132,6 +132,10 @@ release-check:
 .PHONY: behavior
 behavior: $(VENV)/.installed-test-all
 	$(BIN)/python -m tests.promises.behavior $(WAITING)
+
+.PHONY: handovers
+handovers: $(VENV)/.installed-test
+	PYTHONPATH=tests/support $(BIN)/python -m campaigns.handovers $(OPTIONS)
 
 .PHONY: outside-ci outside-ci-files outside-ci-lab
 outside-ci:

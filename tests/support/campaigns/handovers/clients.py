@@ -26,8 +26,8 @@ class Entry(Expected):
 
     home: Host
     at: Host
-    registered_at: object = None
-    """The peer process that has accepted its last registration."""
+    last_peer: object = None
+    """The peer process that has accepted its last request."""
     is_removed: bool = False
 
     @property
@@ -105,7 +105,7 @@ class Clients:
             is_guest = self._family == "attached" and host is not entry.home
             path = f"services/{SERVICE}/instances/{entry.id}"
             await host.put(path, self._definition(entry), **{"X-Gossamer-Guest": str(is_guest)})
-        entry.registered_at = host.peer
+        entry.last_peer = host.peer
 
     async def apply_role(self, entry, host):
         """Drain or remove an entry, as its role says; a key gets a new value for a drain."""
@@ -150,8 +150,9 @@ class Clients:
 
     async def _renew_or_register(self, entry):
         with suppress(NotFound):
-            if self._family != "attached" or entry.registered_at is entry.at.peer:
+            if self._family != "attached" or entry.last_peer is entry.at.peer:
                 await self._renew(entry)
+                entry.last_peer = entry.at.peer
                 return
         await self.register(entry)
         # Consul's clients report again only after their period; an excuse does not last that long.

@@ -74,8 +74,7 @@ class Operations:
         peer = self._fleet.hosts[0].peer
         await until(lambda: status(peer, host.peer.name) in {"dead", "left"}, 60, 0.5)
         await trio.sleep(SPREAD + self._plan.period)  # heartbeats must first reach another peer
-        self._note(f"{host} is forgotten")
-        peer.forget(host.peer.name)
+        await self._forget(host, self._fleet.hosts[0])
         self._fleet.send_visitor()
 
     async def lose(self, host):
@@ -103,13 +102,22 @@ class Operations:
         self._clients.write_files(host)
         host.peer.reload()
 
+    async def _forget(self, host, survivor):
+        """Act as `gossamer forget`, which waits until live members hold the keys."""
+        self._note(f"{host} is forgotten")
+        wire = survivor.apis["native"].connect()
+        reply = await wire.ask("DELETE", f"/v1/members/{host.peer.name}")
+        assert reply.json.keys() == {"forgotten"}, reply.body
+        return reply.json["forgotten"]
+
     async def _stop(self, host, how):
         """End a peer, and let its downtime pass."""
         # "Upgrade" in operations.md: such instances stay listed only with a restart grace.
         may_end = self._plan.ends_with_peer and not (how == "stops" and self._plan.grace)
         if may_end:
-            for entry in self._clients.at(host):
-                entry.may_lack_until = inf
+            for entry in self._clients.entries:
+                if entry.at is host or entry.last_peer is host.peer:
+                    entry.may_lack_until = inf
         await self._fleet.stop(host, how)
         self._fleet.send_visitor()
         await trio.sleep(0.3)

@@ -21,9 +21,7 @@ class Upkeep(Operations):
         fleet.hosts.remove(host)
         survivor, name = fleet.ready_host(), host.peer.name
         await until(lambda: status(survivor.peer, name) == "dead", 60)
-        self._note(f"{host} is forgotten")
-        reply = await survivor.apis["native"].connect().ask("DELETE", f"/v1/members/{name}")
-        assert reply.json == {"forgotten": 1}
+        assert await self._forget(host, survivor) == 1
         await self._rehome(host, await self.grow())
 
     async def back_up(self, host):

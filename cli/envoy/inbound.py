@@ -16,8 +16,8 @@ from gossamer.cli.envoy.parts import (
     PROGRAM,
     Address,
     Section,
-    fixed_cluster,
     http_listener,
+    loopback_cluster,
     routes_by_version,
 )
 from gossamer.cli.envoy.silent_mark import MARK, marks
@@ -76,7 +76,7 @@ def _header(key: str, value: str, action: str = "OVERWRITE_IF_EXISTS_OR_ADD") ->
 
 
 def _program(name: str, port: int, scheme: str | None, *, http2: bool) -> Mapping[str, Any]:
-    found = fixed_cluster(name, "STATIC", [("127.0.0.1", port)]) | cluster_options(http2=http2)
+    found = loopback_cluster(name, ("127.0.0.1", port)) | cluster_options(http2=http2)
     if scheme in WITHOUT_TLS:
         # The connection stays on this host, so the certificate is not checked.
         context = {

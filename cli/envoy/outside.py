@@ -18,6 +18,7 @@ from gossamer.cli.envoy.parts import (
     Section,
     fixed_cluster,
     http_listener,
+    loopback_cluster,
 )
 from gossamer.cli.envoy.proxy_variables import ForwardProxy, Outside, reachable
 
@@ -43,7 +44,7 @@ def outside_section(
     direct = OTHERS if outside.requests is None else _DIRECT
     clusters = [
         {**others, "name": direct},
-        {**fixed_cluster(_BACK, "STATIC", [reachable(outbound)]), **cluster_options()},
+        {**loopback_cluster(_BACK, reachable(outbound)), **cluster_options()},
         _cluster_inside(_OUTSIDE),
     ]
     if outside.requests is not None:

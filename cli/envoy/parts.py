@@ -70,6 +70,15 @@ def fixed_cluster(name: str, kind: str, places: Sequence[Address]) -> dict[str, 
     }
 
 
+def loopback_cluster(name: str, at: Address) -> dict[str, Any]:
+    """Return a cluster for a port of this host, where calls wait if the accept queue is full.
+
+    Nothing else makes a connect slow here: a dead program refuses at once. Linux repeats a dropped
+    SYN after growing pauses; this limit includes its attempt at 15 s, or at 19 s since Linux 6.5.
+    """
+    return fixed_cluster(name, "STATIC", [at]) | {"connect_timeout": "20s"}
+
+
 def socket_address(host: str, port: int) -> Mapping[str, Any]:
     """Return an address as Envoy writes it."""
     return {"socket_address": {"address": host, "port_value": port}}

@@ -16,7 +16,7 @@ from gossamer.cli.envoy.parts import (
     PROGRAM,
     Address,
     Section,
-    fixed_cluster,
+    loopback_cluster,
     socket_address,
 )
 
@@ -67,7 +67,7 @@ def tcp_inbound_section(at: Address, port: int, name: str = "") -> Section:
     limits = {"circuit_breakers": cluster_options()["circuit_breakers"]}
     return Section(
         [_listener(f"inbound_{name}" if name else "inbound", at, {"cluster": cluster})],
-        [fixed_cluster(cluster, "STATIC", [("127.0.0.1", port)]) | limits],
+        [loopback_cluster(cluster, ("127.0.0.1", port)) | limits],
     )
 
 

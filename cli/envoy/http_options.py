@@ -35,6 +35,9 @@ def manager_options(default_host: str = "") -> dict[str, Any]:
         "max_request_headers_kb": _HEADERS_KIB,
         "request_headers_timeout": "60s",
         "stream_idle_timeout": "0s",
+        # Else Envoy discards the rest of a connection's last response after 1 s without a write.
+        # A long delay is no remedy: the caller of an aborted response would hang for as long.
+        "delayed_close_timeout": "0s",
         # Envoy obeys `x-envoy-retry-on` and the like from internal callers, and would then repeat
         # a POST. No caller has this address.
         "internal_address_config": {

@@ -37,6 +37,9 @@ def inbound_section(at: Address, port: int, scheme: str | None = None, name: str
     table = {"name": "inbound", "virtual_hosts": [host], "response_headers_to_remove": [MARK]}
     routes = {
         **manager_options(default_host="localhost"),
+        # An immediate close resets a calling Envoy that still uploads. That turns an early
+        # response, such as 413, into a 503, which counts toward this instance's ejection.
+        "delayed_close_timeout": "1s",
         "route_config": table,
         "local_reply_config": {"mappers": marks()},
     }

@@ -53,5 +53,8 @@ def _cluster(name: str) -> Mapping[str, Any]:
     return {
         "name": name,
         "load_assignment": {"cluster_name": name, "endpoints": endpoints},
+        # Envoy's defense against rapid resets closes a connection with many cancelled calls.
+        # A shared one would take the streams of all other channels with it.
+        "connection_pool_per_downstream_connection": name == _AS_HTTP2,
         **cluster_options(http2=name == _AS_HTTP2),
     }

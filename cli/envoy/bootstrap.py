@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 from gossamer.cli.envoy.control_plane import ClientTls, cluster_of_peers
 from gossamer.cli.envoy.http2_callers import FEATURE, INTERNAL_LISTENERS
@@ -19,6 +19,9 @@ from gossamer.cli.envoy.parts import (
 from gossamer.cli.envoy.program_ports import NamedPort, program_section
 from gossamer.cli.envoy.proxy_variables import Outside
 from gossamer.cli.envoy.tcp import Upstream, upstream_section
+
+# By default the backoff grows to 30 s, in which Envoy keeps stale instances beside a working peer.
+_RECONNECT: Final = {"retry_back_off": {"base_interval": "0.5s", "max_interval": "2s"}}
 
 
 def describe_node(name: str, zone: str | None, namespace: str | None) -> Mapping[str, Any]:
@@ -64,7 +67,7 @@ def configure_envoy(
         metadata = {**metadata, "upstreams": [each.cluster(namespace) for each in upstreams]}
     listeners = [each for section in sections for each in section.listeners]
     clusters = [each for section in sections for each in section.clusters]
-    service: dict[str, Any] = {"envoy_grpc": {"cluster_name": PEERS}}
+    service: dict[str, Any] = {"envoy_grpc": {"cluster_name": PEERS, "retry_policy": _RECONNECT}}
     if token is not None:
         service["initial_metadata"] = [{"key": "authorization", "value": f"Bearer {token}"}]
     features = [*metadata.get("features", ()), FEATURE]

@@ -10,6 +10,7 @@ from functools import cache, lru_cache
 from typing import Any, Final, NamedTuple
 
 from envoy.config.listener.v3.listener_pb2 import Listener
+from envoy.config.route.v3.route_components_pb2 import Route
 from envoy.config.route.v3.route_pb2 import RouteConfiguration
 from envoy.extensions.filters.http.router.v3.router_pb2 import Router
 from envoy.extensions.filters.network.http_connection_manager.v3 import (
@@ -66,6 +67,14 @@ _REFUSALS: Final = {
     " Call an outside host by a name with a dot, or list it in no_proxy.",
 }
 _RETRIES: Final = 3
+# The largest body that Envoy keeps for a retry; by default 1 MiB, or an HTTP/2 stream's window.
+_RETRY_BYTES: Final = 16 * 2**20
+# An older xds-protos has only the deprecated field, for which Envoy logs a warning per route.
+_RETRY_BYTES_FIELD: Final = (
+    "request_body_buffer_limit"
+    if "request_body_buffer_limit" in Route.DESCRIPTOR.fields_by_name
+    else "per_request_buffer_limit_bytes"
+)
 _RETRY_POLICY: Final = {
     "retryHostPredicate": [{"name": "others", "typedConfig": {"@type": _HOSTS}}],
     "hostSelectionRetryMaxAttempts": 5,
@@ -259,6 +268,7 @@ def _repeating(cluster: str, rules: Traffic) -> list[dict[str, Any]]:
             "retryOn": _NEVER_ARRIVED,
             "retriableHeaders": [_marked("unreached")],
         }
+        reading[_RETRY_BYTES_FIELD] = any_other[_RETRY_BYTES_FIELD] = _RETRY_BYTES
     # The calling program could pass it on, and bootstraps before 0.7.0 do not remove it.
     return [{**each, "responseHeadersToRemove": [_SILENT]} for each in (reading, any_other)]
 

@@ -14,7 +14,14 @@ from typing import Any, Final
 _AT_ONCE: Final = 10_000
 _HEADERS, _HEADERS_KIB = 1000, 256
 _HTTP1: Final = {"enable_trailers": True}
-_HTTP2: Final = {"allow_connect": True, "max_concurrent_streams": _AT_ONCE}
+_HTTP2: Final = {
+    "allow_connect": True,
+    "max_concurrent_streams": _AT_ONCE,
+    # Unread data counts against both windows, so the connection's must hold those of many streams.
+    # docs/explanation/decisions.md weighs a stream's throughput against its memory.
+    "initial_stream_window_size": 4 * 2**20,
+    "initial_connection_window_size": 2**31 - 1,
+}
 _OPTIONS: Final = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions"
 
 

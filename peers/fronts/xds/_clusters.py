@@ -148,10 +148,11 @@ def _transports() -> list[Mapping[str, Any]]:
 
 
 def _protocols(features: frozenset[str]) -> Mapping[str, Any]:
-    """Return how Envoy speaks HTTP to instances; `cli/envoy/http.py` has the same limits."""
+    """Return how Envoy speaks HTTP to instances, with the limits of `cli/envoy/http_options.py`."""
     name = HttpProtocolOptions.DESCRIPTOR.full_name
     http1 = {"httpProtocolOptions": {"enableTrailers": True}}
-    both = {**http1, "http2ProtocolOptions": {}}
+    windows = {"initialStreamWindowSize": 4 * 2**20, "initialConnectionWindowSize": 2**31 - 1}
+    both = {**http1, "http2ProtocolOptions": windows}
     # Envoy closes an idle connection before the server does: a request that meets the server's
     # close is lost, and a POST may not be repeated.
     common = {"idleTimeout": "0.750s", "maxHeadersCount": 1000, "maxResponseHeadersKb": 256}

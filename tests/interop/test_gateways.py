@@ -9,6 +9,7 @@ from typing import get_args
 import httpx
 import jinja2
 import pytest
+from manual import manual_page
 from real.namespaces import unavailable
 from real.needed import only_all
 from real.ports import free_port
@@ -204,6 +205,31 @@ def test_a_helper_lingers_until_nginx_has_left_it(site: Site, tmp_path: Path) ->
         server.terminate()
         eventually(has_ended, LIMIT, pause=0.01)
     assert not [addresses for addresses in tried if "," in addresses]
+
+
+@only_all
+def test_the_guide_replaces_the_only_instance_without_a_failed_request(site):
+    if find_program("nginx-file") is None:
+        pytest.skip("needs nginx")
+    section = manual_page("gateways.md").read_text().split("### Replace the only instance")[1]
+    recipe = section.split("```")[1].removeprefix("sh\n")
+    start = recipe.partition("&")[0]
+    for address in (ONE, TWO):
+        site.deregister(address)
+        site.kill(address)
+    old = site.shell("exec " + start.replace("8081", str(free_port())))
+    site.open_gateway("nginx-file")
+    load = Load(site.port, workers=1)
+    eventually(load.works, LIMIT)
+    load.start()
+    try:
+        steps = site.shell(f"OLD_EXEC_PID={old.pid}\n" + recipe.replace("8081", str(free_port())))
+        assert steps.wait(LIMIT) == 0
+        old.wait(LIMIT)
+        load.go_on()
+    finally:
+        load.stop()
+    assert not load.failures
 
 
 @only_all

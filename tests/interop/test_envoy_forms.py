@@ -1,6 +1,7 @@
 """Each form of the protocol, with real clients."""
 
 import json
+import socket
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -81,6 +82,23 @@ def test_removals_leave_a_kept_pool_one_by_one(peers: Peers, tmp_path: Path, for
             )
             peer.ask("DELETE", "/v1/services/orders/instances/x")
             await_responses(response)
+
+
+@only_all
+def test_envoy_returns_within_seconds_of_its_peer(peers, tmp_path):
+    port, listen = free_port(), free_address()
+    xds = f"127.0.0.1:{port}"
+    command = [str(ENVOY), "--config-yaml", bootstrap("envoy", "--peer", xds, "--listen", listen)]
+    with ExitStack() as stack:
+        (a,) = Shop("envoy", tmp_path, stack).instances("a")
+        with socket.create_server(("127.0.0.1", port)) as absent_peer:
+            ends(stack, Program(tmp_path, "envoy", [*command, "--use-dynamic-base-id"]))
+            # Envoy's default backoff reaches 30 s at the seventh attempt.
+            for seconds in [60] + [4] * 12:
+                absent_peer.settimeout(seconds)
+                absent_peer.accept()[0].close()
+        peers.start("peer", "--xds", xds).register("orders", "a", address=a.address, port=a.port)
+        eventually(lambda: call(listen, "orders") == "a", 10)
 
 
 @only_all

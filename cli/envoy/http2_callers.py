@@ -8,9 +8,10 @@ the right version; the clusters of services then keep it. Callers with HTTP/1 sk
 from __future__ import annotations
 
 from collections.abc import Mapping
+from copy import deepcopy
 from typing import Any, Final
 
-from gossamer.cli.envoy.http_options import cluster_options
+from gossamer.cli.envoy.http_options import DELAYED_CLOSE, cluster_options
 from gossamer.cli.envoy.parts import EXTENSIONS, Section, http_listener, routes_by_version
 
 FEATURE: Final = "http2"
@@ -43,7 +44,9 @@ def accept_http2(listener: Mapping[str, Any]) -> Section:
             {**first, "filter_chain_match": {"application_protocols": ["h2c"]}},
         ],
     }
-    inside = {"name": _INSIDE, "internal_listener": {}, "filter_chains": listener["filter_chains"]}
+    (chain,) = deepcopy(listener["filter_chains"])
+    chain["filters"][-1]["typed_config"] |= DELAYED_CLOSE
+    inside = {"name": _INSIDE, "internal_listener": {}, "filter_chains": [chain]}
     return Section([outside, inside], [_cluster(_AS_HTTP1), _cluster(_AS_HTTP2)])
 
 

@@ -24,6 +24,12 @@ _HTTP2: Final = {
 }
 _OPTIONS: Final = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions"
 
+DELAYED_CLOSE: Final = {"delayed_close_timeout": "1s"}
+"""For listeners that get requests from an Envoy, which keeps its connections alive.
+
+An immediate close during its upload would turn an early response, such as 413, into a 503.
+"""
+
 
 def manager_options(default_host: str = "") -> dict[str, Any]:
     """Return the fields for callers; a request of HTTP/1.0 without a host gets the default one."""

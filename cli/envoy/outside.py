@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from gossamer.cli.envoy.control_plane import ClientTls, tls_socket
-from gossamer.cli.envoy.http_options import cluster_options
+from gossamer.cli.envoy.http_options import DELAYED_CLOSE, cluster_options
 from gossamer.cli.envoy.parts import (
     OTHERS,
     Address,
@@ -68,7 +68,9 @@ def outside_section(
         clusters.append(_cluster_of_proxy(passed["cluster"], proxy))
     host = {"name": "outside", "domains": ["*"], "routes": routes}
     table = {"route_config": {"name": "outside", "virtual_hosts": [host]}}
-    chains = http_listener(LAST_STEP, outbound, table, [resolver])["filter_chains"]
+    # Without a proxy for requests it gets only tunnels, whose last bytes the delay could cut off.
+    fields: Mapping[str, Any] = table if outside.requests is None else {**table, **DELAYED_CLOSE}
+    chains = http_listener(LAST_STEP, outbound, fields, [resolver])["filter_chains"]
     return Section([{"name": _OUTSIDE, "internal_listener": {}, "filter_chains": chains}], clusters)
 
 

@@ -43,3 +43,16 @@ def test_envoy_prefers_ipv4_for_the_name_of_a_peer() -> None:
     """Else it tries only `::1` for `localhost`, where no peer listens."""
     found = json.loads(gossamer("xds", "bootstrap", "envoy", "--peer", "localhost:1").out)
     assert found["static_resources"]["clusters"][0]["dns_lookup_family"] == "V4_PREFERRED"
+
+
+def test_envoy_delays_a_close_for_its_own_requests_but_not_for_a_program():
+    """The delay costs a slow program data; without it, Envoy sometimes loses an early response."""
+    found = json.loads(gossamer("xds", "bootstrap", "envoy").out)
+    delays = {
+        listener["name"]: {
+            chain["filters"][-1]["typed_config"]["delayed_close_timeout"]
+            for chain in listener["filter_chains"]
+        }
+        for listener in found["static_resources"]["listeners"]
+    }
+    assert (delays["outbound"], delays["gossamer//outbound"]) == ({"0s"}, {"1s"})

@@ -108,6 +108,7 @@ from .util import (
     Quarantine as Quarantine,
     SetAside as SetAside,
     SettingError as SettingError,
+    Signal as Signal,
     Speaker as Speaker,
     Statistic as Statistic,
     by_key as by_key,

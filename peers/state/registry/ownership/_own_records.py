@@ -236,6 +236,9 @@ class OwnRecords:
         if mine is None or not mine.leased:
             return False
         if checker := mine.lives_with:
+            owner = self._view.owner(checker)
+            if owner is not None and owner.is_remembered and self._readiness.joined:
+                return True  # only this peer's disk says that it runs
             return not (self._view.is_here(checker) and self._view.is_registered(subject, checker))
         return self.provenance[subject].lost_checks
 

@@ -172,3 +172,18 @@ async def test_a_removed_instance_does_not_return(
             await trio.sleep(0.1)
         assert not site.owner.knows("web")
         nursery.cancel_scope.cancel()
+
+
+async def test_an_edit_has_no_checks_if_only_its_disk_knows_their_peer(autojump_clock, tmp_path):
+    async with open_town() as town:
+        editor, owner = await town.start(1, data_dir=tmp_path), await town.start(2)
+        owner.register("web", id="w", port=80, ttl=300, checks=[{"ttl": 300}], status="UP")
+        await until(lambda: editor.lookup("web", all=True), 2)
+        editor.register_or_replace(editor.find("web", "w").change(weight=7))
+        await trio.sleep(1)
+        await editor.leave()
+        vanish(town.network, owner)
+        editor = await town.start(1, data_dir=tmp_path)
+        await editor.joined()
+        with pytest.raises(NotFound, match="has lost its checks"):
+            editor.heartbeat("web", "w")

@@ -1,7 +1,7 @@
 """No instance or key is missing, even briefly, while it changes hands in a routine operation."""
 
 import pytest
-from campaigns.handovers.plans import ROLES, Plan
+from campaigns.handovers.plans import ROLES, Plan, plan_of
 from campaigns.handovers.runs import breaches
 
 pytestmark = pytest.mark.long
@@ -37,3 +37,8 @@ KEYS = {
 @pytest.mark.parametrize("plan", KEYS.values(), ids=KEYS)
 def test_keys_have_no_gap(plan):
     assert not breaches(plan)
+
+
+@pytest.mark.parametrize("seed", [3, 5, 12])
+def test_generated_operations_leave_no_gap(seed):
+    assert not breaches(plan_of(seed)), plan_of(seed)

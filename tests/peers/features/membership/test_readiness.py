@@ -222,3 +222,16 @@ async def test_a_peer_from_its_disk_stays_ready_while_it_joins(
         await peer.joined()
         found = peer.lookup("orders")
         assert (len(found), found.degraded) == (left, False)
+
+
+@pytest.mark.long
+async def test_the_first_lookup_after_a_join_shows_a_maintenance(autojump_clock):
+    async with memory_mesh(2) as mesh:
+        for peer in mesh.peers:
+            register(peer)
+            peer.begin_maintenance()
+        await mesh.agreed()
+        new = await mesh.start()
+        await new.joined()
+        statuses = [instance.status for instance in new.lookup("orders", all=True)]
+        assert statuses == ["OUT_OF_SERVICE"] * 2 * MANY

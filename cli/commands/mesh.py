@@ -278,7 +278,7 @@ def forget(
     They are listed as left for another minute. Live members cannot be removed. A member that never
     responded is probed once more, and stays if it responds.
 
-    The command waits up to 8 s until live members hold their KV entries, and warns if they do not.
+    It waits up to 8 s per name until live members hold their KV entries, and warns if they do not.
     """
     if bool(members) == (dead or never_heard):
         raise click.UsageError("Give either names of members, or --dead or --never-heard.")

@@ -63,8 +63,8 @@ class ExpiredLeases:
             return
         offset = self._clock.time(now) / 1000 - now
         found = self._failed.expired_since(since)
-        # Peers that restore at once share the work: each takes its own leases first, and then
-        # those that their former owners reach last.
+        # Peers that restore at once skip what gossip has brought already. So each takes its own
+        # leases first, and then those that their former owners reach last.
         own = [(at, shown) for at, shown in found if shown.owner == self._me]
         others = [(at, shown) for at, shown in reversed(found) if shown.owner != self._me]
         for expired_at, shown in (*own, *others):

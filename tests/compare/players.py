@@ -55,6 +55,14 @@ def open_players(before, after):
         yield Players(before=first, after=second)
 
 
+def with_progress(seeds):
+    """Yield the seeds, and say on stderr how far a long run is."""
+    for done, seed in enumerate(seeds):
+        if done and done % 10 == 0:
+            click.echo(f"({done} of {len(seeds)} played)", err=True)
+        yield seed
+
+
 def _checkout(version):
     if (Path(version) / "src" / "gossamer" / "__init__.py").exists():
         return Path(version).resolve()

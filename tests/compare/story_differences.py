@@ -11,7 +11,7 @@ from collections import defaultdict
 from functools import cache
 from itertools import dropwhile
 
-from .players import PlayFailed
+from .players import PlayFailed, with_progress
 from .story_facts import facts_of
 from .story_generator import generate, is_possible
 
@@ -25,7 +25,7 @@ _EVENT = re.compile(
 def compare_stories(players, seeds):
     """Yield the paragraphs of the report."""
     seeds_by_kind, outcomes = defaultdict(list), defaultdict(list)
-    for seed in seeds:
+    for seed in with_progress(seeds):
         comparison = StoryComparison(players)
         try:
             for rows in comparison.differences(tuple(generate(seed))):

@@ -6,11 +6,10 @@
 """
 
 from collections import defaultdict
-from itertools import product
 from math import inf, sqrt
 from statistics import fmean, stdev
 
-from .players import PlayFailed
+from .players import PlayFailed, with_progress
 from .world_calls import CALLERS, failed_percent
 from .world_generator import World
 
@@ -21,7 +20,8 @@ _WORLD_MARGIN, _FAMILY_MARGIN = 10.0, 1.0
 def compare_worlds(players, seeds):
     """Yield the paragraphs of the report."""
     families, worse, better = defaultdict(list), set(), set()
-    for seed, callers in product(seeds, CALLERS):
+    cases = ((seed, callers) for seed in with_progress(seeds) for callers in CALLERS)
+    for seed, callers in cases:
         try:
             before, after = _repeats(players, seed, callers)
         except PlayFailed as error:

@@ -12,6 +12,7 @@ Status and override are registers of their own: see `Entry.report` and `Entry.de
 
 All functions are pure, and no result depends on the order in which records arrived.
 
+Example: docs/explanation/rules-by-example.md#a-graceful-stop
 Example: docs/explanation/rules-by-example.md#the-same-address
 Example: docs/explanation/rules-by-example.md#another-address
 """

@@ -2,6 +2,8 @@
 
 Each peer applies them itself and changes no record. So a drain covers instances of any owner,
 including later ones, and their own overrides return when it ends.
+
+Example: docs/explanation/rules-by-example.md#a-drain
 """
 
 from collections import Counter

@@ -1,4 +1,7 @@
-"""Overrides and maintenance: applies them to a record, to make the instance that lookups show."""
+"""Overrides and maintenance: applies them to a record, to make the instance that lookups show.
+
+Example: docs/explanation/rules-by-example.md#a-drain
+"""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace

@@ -38,6 +38,7 @@ silent or answers again. At all other times only the new ones are checked.
 Each of these peers has its own time limits, so limits that are close together share one check:
 with 1,000 missing peers, a limit takes effect up to 0.1 s late.
 
+Example: docs/explanation/rules-by-example.md#a-mesh-of-two
 Example: docs/explanation/rules-by-example.md#self-preservation
 """
 

@@ -137,14 +137,14 @@ class MeshAdmission(Component):
         rows = self._table.rows
         there = (row.name for row in self._table if row.address == exchange.address)
         name = name or next(there, "")
+        is_member = name in rows and rows[name].status.living
+        is_of_this_side = is_member or exchange.address[0] in self.vacant_hosts
         is_seed = exchange.purpose == "heal" and self._seeds.is_configured(exchange.address)
         has_quorum = self._quorum.attendance(name).has_quorum
-        is_back = is_seed or name in self.lost_names
+        is_back = (is_seed and not is_of_this_side) or name in self.lost_names
         if (is_back and has_quorum) or exchange.address in self.replaced_seeds:
             return 0
-        is_member = name in rows and rows[name].status.living
-        is_successor = exchange.address[0] in self.vacant_hosts and not has_quorum
-        return self.lost if is_member or is_successor else self.lost - 1
+        return self.lost if is_of_this_side else self.lost - 1
 
     def meet(self, exchange: Encounter, now: float) -> bool:
         """Note that this peer is about to exchange state with an admitted peer.

@@ -47,10 +47,11 @@ from ._self_preservation import SelfPreservation, accepted_name
 # - this side has a quorum after a return: that of a lost member, of a web server that was lost as a
 #   whole, or of a seed. Without a quorum, they may only have been away from this side;
 # - a peer with another given name has taken the place of a lost seed,
-# - as many new members have joined as were lost, as when hosts are replaced under new names.
-#   Without a quorum, the restarts and reloads of this side's own members do not count;
+# - as many new members have joined as were lost, as when hosts are replaced under new names,
 # - after some time, the seeds show that they are gone (gossip/join/_lost_members.py),
 # - an operator has accepted the loss, or removed the lost members.
+#
+# The restart or reload of a member that was never lost is no such sign, even if it is a seed.
 #
 # Members that were declared dead on evidence do not count: their hosts reported that they are gone.
 # Neither does a job, a peer with a generated name and no instances, that vanishes by itself.
@@ -65,7 +66,7 @@ from ._self_preservation import SelfPreservation, accepted_name
 
 # In seconds: losses this close together count as one. An isolated peer declares a large mesh dead
 # within some minutes.
-_TOGETHER = 900.0
+LOSS_WINDOW = 900.0
 # In seconds: a job that is declared dead this close to another member did not vanish by itself.
 _AT_ONCE = 10.0
 
@@ -137,6 +138,10 @@ class SuspectedPartition:
         """The hosts on which a new peer only succeeds one of this side."""
         return self._vacancies.keys()
 
+    def is_survivor(self, name: str) -> bool:
+        """Whether a member lives on this side, and is not new since the loss."""
+        return name in self._living and name not in self._newcomers
+
     def lives(self, name: str, its_siblings: Collection[str] = (), host: str = "") -> None:
         """Handle a member that is alive or suspect."""
         self._suspects.pop(name, None)
@@ -161,7 +166,7 @@ class SuspectedPartition:
     def _count_newcomer(self, name: str, host: str, *, joins_own_server: bool) -> None:
         is_of_this_side = joins_own_server or host in self._vacancies
         self._vacancies -= Counter([host])
-        if not self._is_sibling(name) and (not is_of_this_side or self._has_quorum()):
+        if not (is_of_this_side or self._is_sibling(name)):
             self._newcomers.add(name)
 
     def note_return(self) -> None:
@@ -176,7 +181,7 @@ class SuspectedPartition:
 
     def vacate(self, name: str, host: str) -> None:
         """Handle a member that is about to count as left, or as dead on evidence."""
-        if self._lost and name in self._living and name not in self._newcomers:
+        if self._lost and self.is_survivor(name):
             self._vacancies[host] += 1
 
     def suspected(self, name: str) -> None:
@@ -187,7 +192,7 @@ class SuspectedPartition:
         self, name: str, definite: bool, now: float, time_ms: int, *, is_job: bool = False
     ) -> None:
         """Handle a member that was declared dead; `definite` means on evidence."""
-        if now >= self._began + _TOGETHER:
+        if now >= self._began + LOSS_WINDOW:
             self._began, self._most = now, 0
             if not self._is_likely:
                 self.end()

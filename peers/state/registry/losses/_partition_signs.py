@@ -20,7 +20,7 @@ from gossamer.gossip import (
 )
 from gossamer.peers.state.records import MemberFromDisk, Replication
 
-from ._mass_loss import SuspectedPartition
+from ._mass_loss import LOSS_WINDOW, SuspectedPartition
 
 # In milliseconds: members that started within this time may have joined together with this peer.
 _JUST_STARTED = 10_000
@@ -64,9 +64,10 @@ class PartitionSigns:
 
     def seed_returned(self, event: SeedReturned) -> None:
         """Handle a seed that responds again."""
+        there = (member.name for member in self._members() if member.address == event.address)
         if event.is_replaced:
             self.partition.end()
-        else:
+        elif not any(map(self.partition.is_survivor, there)):
             self.partition.note_return()
 
     def inherit(self, event: Joined | LossInherited, now: float) -> bool:
@@ -90,18 +91,33 @@ class PartitionSigns:
             return False
         if self._lists_lost_sibling():
             return True  # that side had lost this peer's own server, and has just found it again
-        had_quorum = votes._replace(heard=votes.heard - self._count_arrivals(now)).has_quorum
-        # Newcomers to a side with a quorum add voters, and leave more missing than were reported.
-        return not had_quorum and votes.voters - votes.heard <= lost
+        returns = self._count_returns(now)
+        had_quorum = votes._replace(heard=votes.heard - returns).has_quorum
+        missing = votes.voters - votes.heard + self._count_confirmed_losses()
+        # The greeting has counted this peer, so only another one's return leaves fewer missing.
+        # But it could not count the vote that this peer takes over from a lost one on its host.
+        return not had_quorum and missing < lost + self._is_on_lost_host()
 
-    def _count_arrivals(self, now: float) -> int:
-        """Count this peer, and those that may have returned together with it."""
-        members, since = self._members(), self._mesh.clock.time(now) - _JUST_STARTED
-        started = [member for member in members if member.status.living and member.born > since]
-        lost_hosts = {member.address[0] for member in members if _is_silently_dead(member)}
-        if self._mesh.address[0] not in lost_hosts:  # then its new siblings are only a reload
-            started = [member for member in started if not self._is_sibling(member.name)]
-        return 1 + len(started)
+    def _count_confirmed_losses(self) -> int:
+        """Count the lost members that no longer vote, since they died before the partition."""
+        dead = self._silently_dead()
+        began = max((each.since for each in dead), default=0.0) - LOSS_WINDOW
+        recent = (each.name for each in dead if each.since > began)
+        return sum(not self._mesh.quorum.is_voter(name) for name in recent)
+
+    def _count_returns(self, now: float) -> int:
+        """Count the peers that may have returned, and whose votes the greeting has missed."""
+        since = self._mesh.clock.time(now) - _JUST_STARTED
+        started = [each for each in self._members() if each.status.living and each.born > since]
+        if self._is_on_lost_host():
+            return 1 + len(started)
+        return sum(not self._is_sibling(each.name) for each in started)  # those are only a reload
+
+    def _is_on_lost_host(self) -> bool:
+        return any(member.address[0] == self._mesh.address[0] for member in self._silently_dead())
+
+    def _silently_dead(self) -> list[Member]:
+        return list(filter(_is_silently_dead, self._members()))
 
     def _members(self) -> list[Member]:
         return [x for x in self._mesh.members.values() if not isinstance(x, MemberFromDisk)]

@@ -5,6 +5,7 @@ import random
 import pytest
 import trio
 from real.needed import sampled
+from stories.transcripts import play
 from virtual.web_servers import Server, marks, open_server_town
 from virtual.whole_peers import alive, open_town, schedule_by_seed, until, vanish
 
@@ -130,6 +131,57 @@ async def test_a_side_without_a_quorum_stays_marked_until_the_healing(
         peers = peers_of([*far, *near])
         await until(lambda: not any(map(marks, peers)), 60, interval=1)
         assert all(alive(peer) == len(peers) for peer in peers)
+
+
+RESTARTS = [
+    "{0} restart",
+    "{0} are killed; 3 s pass; {0} restart",
+    "{0} stop gracefully; {0} restart",
+    "{0} lose power; {0} restart",
+]
+
+
+@pytest.mark.parametrize("disks", ["", " with disks"])
+def test_a_peer_that_restarts_at_once_in_an_even_split_keeps_the_mark(disks):
+    split = f"a, b, c, d form a mesh{disks}; b registers o2; b, d are cut off; 25 s pass"
+    outputs = play([split, "c restarts; 10 s pass", "a restarts; 10 s pass"])
+    assert outputs == [["a, c: o2 (unverified) [loss]", "b, d: o2 [loss]"]] * 3
+
+
+@pytest.mark.parametrize("seed", sampled(range(12), in_ci=[6]))
+def test_a_rolling_restart_keeps_loss_in_an_even_split(seed):
+    """bounds.md has the exceptions: a peer starts together with its seed, or another is down."""
+    rng = random.Random(seed)
+    near, far = [("a, b, c", "d, e, f"), ("a, b", "d, e")][seed % 2]
+    # An earlier member counts for the size of the mesh; two of five would be no mass loss.
+    endings = ["loses power", "stops gracefully", "is killed" if "c" in near else "loses power"]
+    split = [
+        f"{rng.choice(['a', 'a' if 'c' in near else near, 'a, d'])} are the seeds",
+        f"{near}, {far}, g form a mesh{rng.choice(['', ' with disks'])}; d registers o2",
+        f"g {endings[seed % 3]}; 15 s pass",
+        f"{far} are cut off; 30 s pass",
+    ]
+    groups = [near.removeprefix("a, "), "a", "b", "a"]
+    restarts = [RESTARTS[0], *rng.choices(RESTARTS, k=3)]
+    rows = [f"{how.format(group)}; 12 s pass" for how, group in zip(restarts, groups, strict=True)]
+    *during, healed = play(["; ".join(split), *rows, "the network heals; 10 s pass"], seed=seed)
+    assert during == [[f"{near}: o2 (unverified) [loss]", f"{far}: o2 [loss]"]] * 5, (split, rows)
+    assert healed == [f"{near}, {far}: o2"]
+
+
+def test_a_host_that_restores_the_quorum_under_a_new_name_inherits_no_loss():
+    outage = "a, b, c, d, e, f form a mesh; b, c, d, e, f lose power; 90 s pass"
+    outputs = play([f"{outage}; b restarts; 15 s pass", "c restarts under a new name; 15 s pass"])
+    assert outputs == [["a, b: nothing [loss]"], ["a, b, c: nothing"]]
+
+
+@pytest.mark.outside_ci
+def test_a_partial_recovery_stays_marked_until_the_loss_is_accepted():
+    """The example of failure-model.md."""
+    outage = "a, b are the seeds; a, b, c, d, e, f, g form a mesh; c, d, e, f, g lose power"
+    recovery = "60 s pass; c restarts; h joins; i joins; j joins; 17 min pass"
+    outputs = play([f"{outage}; {recovery}", "accept-loss at a"])
+    assert outputs == [["a, b, c, h, i, j: nothing [loss]"], ["a, b, c, h, i, j: nothing"]]
 
 
 @pytest.mark.parametrize(("near", "far", "dying"), [(1, 1, 0), (2, 2, 0), (2, 2, 1), (2, 5, 3)])

@@ -7,7 +7,7 @@ callers got. Its pauses are real, since Envoy's timers are the subject.
 import sys
 import time
 from collections import Counter
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing
 from functools import partial
 
@@ -192,10 +192,14 @@ def beside_unread_requests(connect):
 def beside_missed_deadlines(connect):
     """Only the other service's streams count: Envoy may reset the channel that cancels."""
     client, others = connect(), [connect("other") for _ in range(8)]
-    with ThreadPoolExecutor(80) as threads:
-        streams = [threads.submit(download, other, 16, gap=0.5) for other in others]
-        for _ in range(1400):
-            threads.submit(upload, client, 0, wait=5, timeout=0.3)
+    with ThreadPoolExecutor(60) as callers, ThreadPoolExecutor(len(others)) as threads:
+        missed = [callers.submit(upload, client, 0, wait=5, timeout=0.3) for _ in range(1200)]
+
+        def outlast(chunks):
+            yield from chunks
+            wait(missed)
+
+        streams = [threads.submit(upload, other, pace=outlast) for other in others]
         return [future.result() for future in streams]
 
 

@@ -1,7 +1,7 @@
 """This version opens the data directories, settings, snapshot and sweep of 0.19.0.
 
-Peer `a` checks two instances. `edited` has a lease, and was changed at `b`, whose record names the
-peer with its checks. `slow` is permanent, and its output says that it responds late.
+Peer `a` checks two instances. `edited` has a lease, and was registered again at `b`, without
+checks. `slow` is permanent, and its output says that it responds late.
 Their files were copied while they ran, just after `a` gave the responses in `answers.json`.
 """
 

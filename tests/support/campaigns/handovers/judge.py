@@ -31,9 +31,13 @@ class Expected:
     """Until then, the state before the last write is right too."""
     may_lack_until: float = inf
     """Until then, the manual lets it be missing."""
+    may_start_until: float = 0.0
+    """Until then, it may be `STARTING`."""
 
     def error(self, status, value):
         """Return what is wrong with a peer's view of it, or None."""
+        if status == "STARTING" and now() < self.may_start_until:
+            return None
         if status != "UP":
             return status if self.is_listed and now() >= self.may_lack_until else None
         if (self.is_listed and value == self.value) or now() < self.spreads_until:

@@ -10,7 +10,7 @@ from virtual.whole_peers import status, until
 
 from gossamer import NotFound
 
-from .judge import SPREAD
+from .judge import SERVICE, SPREAD
 
 
 class Operations:
@@ -20,6 +20,8 @@ class Operations:
 
     async def restart(self, host, how="stops"):
         await self._stop(host, how)
+        if self._plan.kind == "leased-checked" and not self._has_grace(how):
+            self._excuse_expired_results(host)
         await self._fleet.start(host)
         await self._expect_back(host, registers=not self._plan.disk)
 
@@ -113,7 +115,7 @@ class Operations:
     async def _stop(self, host, how):
         """End a peer, and let its downtime pass."""
         # "Upgrade" in operations.md: such instances stay listed only with a restart grace.
-        may_end = self._plan.ends_with_peer and not (how == "stops" and self._plan.grace)
+        may_end = self._plan.ends_with_peer and not self._has_grace(how)
         if may_end:
             for entry in self._clients.entries:
                 if entry.at is host or entry.last_peer is host.peer:
@@ -126,6 +128,17 @@ class Operations:
                 with suppress(NotFound):  # the judge has reported that
                     await self._clients.apply_role(entry, self._fleet.ready_host())
         await trio.sleep(self._plan.down)
+
+    def _has_grace(self, how):
+        return how == "stops" and self._plan.grace
+
+    def _excuse_expired_results(self, host):
+        """As bounds.md says, the leases that a peer still owns await their checks at its start."""
+        witness = next(other.peer for other in self._fleet.hosts if other.is_ready)
+        owners = {instance.id: instance.owner for instance in witness.lookup(SERVICE)}
+        for entry in self._clients.entries:
+            if owners.get(entry.id) == host.peer.name:
+                entry.may_start_until = now() + SPREAD
 
     async def _expect_back(self, host, *, registers):
         """End the excuse of the instances that ended with their peer."""

@@ -116,10 +116,12 @@ class Operations:
         """End a peer, and let its downtime pass."""
         # "Upgrade" in operations.md: such instances stay listed only with a restart grace.
         may_end = self._plan.ends_with_peer and not self._has_grace(how)
-        if may_end:
-            for entry in self._clients.entries:
-                if entry.at is host or entry.last_peer is host.peer:
-                    entry.may_lack_until = inf
+        for entry in self._clients.entries:
+            is_here = entry.at is host or entry.last_peer is host.peer
+            # A grace cannot bring back one that still awaits its client after the last downtime.
+            is_awaited = now() < entry.may_lack_until and entry.last_peer is not host.peer
+            if is_here and (may_end or is_awaited):
+                entry.may_lack_until = inf
         await self._fleet.stop(host, how)
         self._fleet.send_visitor()
         await trio.sleep(0.3)

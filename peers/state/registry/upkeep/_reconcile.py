@@ -467,7 +467,8 @@ class OwnRecordReconciler:
         record = replace(mine, stamp=max(stamp, mine.stamp), tail=tail)
         if (void := self._tombstones.void_until(subject)) > mine.override_stamp:
             record = with_override(record, Decision(void, None))  # as for any registration
-        self._amend(subject, with_accepted_stamp(record, stamp), now)
+        with self._check_ownership.noting_takeover(subject):
+            self._amend(subject, with_accepted_stamp(record, stamp), now)
 
     # An override that was set while this peer was away applies when the instance registers again.
     def _keep_override(self, subject: InstanceKey, entry: Entry) -> None:

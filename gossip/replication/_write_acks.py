@@ -12,6 +12,7 @@ concurrent writers would exceed the members' `sender_datagrams`.
 
 from dataclasses import dataclass, field
 from functools import partial
+from math import inf
 
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.dissemination import Broadcaster
@@ -20,6 +21,8 @@ from gossamer.gossip.util import BoundedMap, slotted
 
 # In seconds: by then a rumor has reached most members. Questions are repeated at this interval.
 _REPEAT = 0.05
+# In seconds: how far a burst may be ahead of the budget, and the pause between requests after that.
+_BURST, _PAUSE = 0.1, 0.01
 _OPEN_LIMIT = 1024
 _RECENT_LIMIT = 16
 # Members to ask at the same time, so that waiting for all members of a large mesh does not flood
@@ -51,6 +54,29 @@ class _SharedRequest:
     holders: dict[str, None] = field(default_factory=dict)
 
 
+class _DatagramBudget:
+    """A leaky bucket for requests and replies, which matters if several peers write at once."""
+
+    def __init__(self, per_second: float) -> None:
+        self._cost = 1 / per_second
+        self._spent = 0.0
+        self._drained_at = self._paused_until = -inf
+
+    def spend(self) -> None:
+        self._spent += self._cost
+
+    def hold(self, held_until: float | None, now: float) -> float | None:
+        """Return until when to hold a request; beyond the budget, callers get a common time."""
+        self._spent = min(max(0.0, self._spent - (now - self._drained_at)), 2 * _BURST)
+        self._drained_at = now
+        if self._spent <= _BURST:
+            return held_until
+        earliest = max(now, held_until or now)
+        if self._paused_until <= earliest:
+            self._paused_until = earliest + _PAUSE
+        return self._paused_until
+
+
 class WriteAcks(Component):
     """Asks members for a version of this peer's part until enough of them have confirmed."""
 
@@ -62,6 +88,8 @@ class WriteAcks(Component):
         # By what their callers wait for.
         self._recent = BoundedMap[object, _SharedRequest](_RECENT_LIMIT)
         self._sequence = 0
+        # The other half is for rumors and probes.
+        self._budget = _DatagramBudget(context.config.sender_datagrams / 2)
 
     def __len__(self) -> int:
         """Return how many write acks are open."""
@@ -75,6 +103,7 @@ class WriteAcks(Component):
         If the version's announcement is `held_until` some time, so is the first request: members
         that lack a version do not respond.
         """
+        held_until = self._budget.hold(held_until, now)
         announcement = (self._me.epoch, version) if held_until is None else held_until
         request = self._recent.get((announcement, wanted))
         # A caller gets no reply that is older than its call.
@@ -103,6 +132,7 @@ class WriteAcks(Component):
         part = self._store.get(source)
         if part is None or part.epoch != epoch or part.version < message.version:
             return None
+        self._budget.spend()
         return ReceiptReply(message.sequence)
 
     def on_reply(self, sequence: int, source: str) -> None:
@@ -121,6 +151,7 @@ class WriteAcks(Component):
         if not request.write_acks:
             return
         sequence, write_ack = next(reversed(request.write_acks.items()))
+        self._budget.spend()
         ring, holders = self._table.ring, write_ack.holders
         count = min(write_ack.wanted - len(holders) + 1, _ASKED_LIMIT)
         # Enough are drawn even if this peer and all holders are among them.

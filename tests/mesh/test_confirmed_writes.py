@@ -63,3 +63,18 @@ def test_each_holder_has_the_version_whichever_callers_give_up(seed):
             assert len(versions) <= write_ack.wanted
             assert all(version >= write_ack.version for version in versions)
     mesh.run_until(lambda: all(each.complete or each.cancelled for each in write_acks), 10)
+
+
+@pytest.mark.long
+def test_writers_at_all_peers_stay_within_the_rate_limit_of_members():
+    mesh = Mesh(1, latency=ConstantLatency(LATENCY))
+    peers, until = mesh.settle(3), mesh.now + 2
+    write_acks = {(peer.name, wanted): None for peer in peers for wanted in (1, 2)}
+    while mesh.now < until:
+        for (name, wanted), write_ack in write_acks.items():
+            if write_ack is None or write_ack.complete:
+                mesh[name].publish(f"k{wanted}", str(mesh.now).encode())
+                write_acks[name, wanted] = mesh[name].gossip.confirm(wanted, mesh.now)
+                mesh[name].drain()
+        mesh.run_for(STEP)
+    assert not any(peer.gossip.statistics().get("refused_rate") for peer in mesh)

@@ -293,17 +293,21 @@ def _fitting(columns: list[_Cells], width: int) -> list[_Cells]:
     while len(shown) > 1 and sum(cells.width(folded=True) + GAP for cells in shown) - GAP > width:
         shown.pop()
     room = width + GAP - sum(cells.width() + GAP for cells in shown)
+    has_omitted = False
     for cells in sorted(columns, key=lambda cells: (cells.column.below, cells.column.rank)):
+        if has_omitted and cells.column.optional:
+            continue  # a less important column must not appear in the place of an omitted one
         if cells not in shown and (needed := cells.width() + GAP) <= room:
             shown.append(cells)
             room -= needed
         elif cells.column.optional:
-            break  # a less important column must not appear in its place
+            has_omitted = True
     return [cells for cells in columns if cells in shown]
 
 
 def _show_notes(names: list[_Cells], left_out: list[_Cells]) -> None:
     """Print the cells for which the table has no room; a text that all rows have appears once."""
+    from rich.cells import cell_len
     from rich.table import Table
     from rich.text import Text
 
@@ -326,5 +330,8 @@ def _show_notes(names: list[_Cells], left_out: list[_Cells]) -> None:
                 notes.add_row(Text(label), column.heading.lower(), Text(texts[row] or "-"))
     if notes.row_count:
         out = console()
+        # Rich would rather fold an id, which users copy, than give the text less than half.
+        widest = max(cell_len(str(label)) for label in notes.columns[0].cells)
+        notes.columns[0].width = min(widest, out.width // 2)
         out.print()
         out.print(notes)

@@ -12,6 +12,8 @@ from gossamer.cli.common.output import Column, show, wrapped
 from gossamer.cli.common.overview import Overview
 from gossamer.peers.runtime.health._need import TIMED_OUT, mark_slow
 
+UUID = "3f2b8c1e-9a7d-4e55-b0c2-6d1f0e8a7b93"
+
 
 def test_a_very_long_cell_does_not_widen_the_other_lines(
     capsys: pytest.CaptureFixture[str],
@@ -80,3 +82,20 @@ def test_a_line_breaks_between_commands_but_not_in_one(capsys, monkeypatch):
     pretend_terminal(monkeypatch, 10)
     lines = ["run", "'gossamer forget 'a b' --json',", "or else", "'gossamer info'."]
     assert wrapped(" ".join(lines)).splitlines() == lines
+
+
+def instance_lines(capsys, monkeypatch, **fields):
+    pretend_terminal(monkeypatch, 80)
+    row = {"service": "db", "id": UUID, "address": "10.0.0.1", "port": 5432, "status": "UP"}
+    show([Column("SERVICE", text("service")), *INSTANCE], [{**row, "weight": 1, **fields}])
+    return [line.split() for line in click.unstyle(capsys.readouterr().out).splitlines()[2:]]
+
+
+def test_tags_take_the_room_that_is_too_small_for_the_zone(capsys, monkeypatch):
+    lines = instance_lines(capsys, monkeypatch, zone="eu-central-1a", owner="a", tags=["v2"])
+    assert lines == [["db", UUID, "10.0.0.1:5432", "UP", "v2"]]
+
+
+def test_a_long_note_does_not_fold_the_id_of_its_row(capsys, monkeypatch):
+    _, _, note, *_ = instance_lines(capsys, monkeypatch, verified=False)
+    assert note[:4] == ["db", UUID, "remark", "unverified:"]

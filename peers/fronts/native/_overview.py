@@ -12,7 +12,7 @@ from collections.abc import Callable, Hashable, Iterator
 from contextlib import closing
 from functools import partial
 from math import inf
-from typing import Annotated, NotRequired, TypedDict
+from typing import Annotated, NotRequired, Protocol, TypedDict, cast
 
 import trio
 
@@ -133,6 +133,11 @@ class Rows:
         return b'%b,"changed":[%b]}' % (head[:-1], b",".join(rows))
 
 
+class _WebServers(Protocol):
+    def _server_number(self, member: str) -> int:
+        """Return the number that the workers and the keeper of a web server share; else 0."""
+
+
 class View:
     """The state as callers with the same scopes see it."""
 
@@ -231,9 +236,16 @@ class View:
         failing: Counter[str],
         readable: set[str],
     ) -> Iterator[None]:
+        server_number = cast(_WebServers, unguarded(self._catalog))._server_number
+        keepers = {
+            server: member.name
+            for member in members
+            if member.instances and server_of(member.name)
+            if (server := server_number(member.name))
+        }
         for number, each in enumerate(members, 1):
             in_sync, is_cut_off = each.name in synced, each.name in cut_off
-            services = self._services_at(each.name, readable)
+            services = self._services_at(each.name, keepers.get(server_number(each.name)), readable)
             # Times are converted from a monotonic clock, so their last digits wander.
             state = (
                 each.address, each.status, each.incarnation, each.epoch, each.zone, each.instances,
@@ -253,11 +265,13 @@ class View:
                 yield
         self._members.keep_only({each.name for each in members}, self._version)
 
-    def _services_at(self, member: str, readable: set[str]) -> list[str]:
+    def _services_at(self, member: str, keeper: str | None, readable: set[str]) -> list[str]:
         """Return the services by which people recognize a member that they have not named."""
         if not (is_generated_name(member) or server_of(member)):
             return []
-        spelled = {service for service, _ in unguarded(self._catalog).names_at(member)}
+        catalog = unguarded(self._catalog)
+        owners = [member, keeper] if keeper else [member]
+        spelled = {service for owner in owners for service, _ in catalog.names_at(owner)}
         return sorted(readable.intersection(map(one_name, spelled)))[:_NAMED_SERVICES]
 
     def _read_services(self, services: list[ServiceSummary]) -> Iterator[None]:

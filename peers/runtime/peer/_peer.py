@@ -451,6 +451,12 @@ class Peer(Lookups, Actions, Broadcasting):
             self._life.join_seeds([seed.text for seed in found])
         return addresses
 
+    def _server_number(self, member: str) -> int:
+        if member == self.name:
+            return self._gossip.server
+        row = self._gossip.members.get(member)
+        return 0 if row is None else row.about.server
+
     def _join_server(self, server: WebServer) -> None:
         """Become a sibling, if the program has started this peer itself, and meet the others."""
         with self._life.acting(publishes=False):

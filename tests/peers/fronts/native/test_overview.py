@@ -3,11 +3,13 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from random import Random
 from typing import Any
 
 import pytest
 import trio
 from virtual.http_wire import HttpLab, open_peer_lab
+from virtual.web_servers import Server, open_server_town
 from virtual.whole_peers import Town, alive, open_town, status, until
 from virtual.whole_regions import open_regions
 
@@ -262,3 +264,17 @@ async def test_a_generated_name_comes_with_its_current_services(autojump_clock):
             members = (await ask(lab))["members"]["changed"]
             assert [member.get("services") for member in members] == [None, [service]]
             embedded.deregister(service, "1")
+
+
+async def test_workers_come_with_the_service_of_their_own_keeper(autojump_clock):
+    async with open_server_town(1) as town:
+        seed, rng = await town.start(1), Random(1)
+        await town.start(3, name="vm-0eea3c85")
+        expected = {seed.name: None, "vm-0eea3c85": None}
+        for service in ("orders", "thumbs"):
+            server = await Server(town, 2, ["10.0.0.1:7940"], rng, service).start(workers=1)
+            expected |= {peer.name: [service] for peer in server.peers}
+        await trio.sleep(2)
+        async with open_peer_lab(seed) as lab:
+            members = (await ask(lab))["members"]["changed"]
+        assert {member["name"]: member.get("services") for member in members} == expected

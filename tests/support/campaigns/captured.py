@@ -124,7 +124,7 @@ def _listening(captured: Captured) -> Iterator[None]:
             (captured.inbound if self.purpose == "inbound" else captured.outbound).append(frames)
         body = SEAL.open(frame)[1]
         match decode(body):
-            case [Packed.KIND, bytes(packed)]:
+            case [Packed.KIND, bytes(packed), *_]:  # the later version appends items
                 body = Packed(packed).unpack()  # else no change would get past zlib's checksum
         conversations[id(self)][1].append(body)
         read(self, frame, now)

@@ -143,6 +143,7 @@ async def test_a_bridge_logs_each_service_whose_export_differs_from_0_12(autojum
             bridge.register("shop-a", port=port, region_address=OUTSIDE)
             bridge.register("shop-b", port=port, metadata={"region_address": OUTSIDE})
             await trio.sleep(2)
-    dropped, moved = [message for message in caplog.messages if "0.12.0" in message]
+    [dropped] = [message for message in caplog.messages if "0.12.0" in message]
+    [moved] = [message for message in caplog.messages if "metadata region_address" in message]
     assert dropped.startswith("prod/pay-api is not exported")
     assert f"of shop-b at {OUTSIDE}" in moved

@@ -21,6 +21,7 @@ INSTANCES = {
     "overdue standby is shown": Plan("reporting", MOVE_AND_RESTART, size=4, pause=40, **IN_GRACE),
     "standby expires while shown": Plan("reporting", MOVE_AND_RESTART, size=4, pause=3, **IN_GRACE),
     "standby keeps its timer": Plan("consul", RESTART, size=3, client="returns", **IN_GRACE),
+    "either of two peers dies": Plan("checked", (("move", 0), ("crash", 1), ("crash", 2))),
 }
 
 

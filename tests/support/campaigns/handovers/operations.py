@@ -120,7 +120,8 @@ class Operations:
             is_here = entry.at is host or entry.last_peer is host.peer
             # A grace cannot bring back one that still awaits its client after the last downtime.
             is_awaited = now() < entry.may_lack_until and entry.last_peer is not host.peer
-            if is_here and (may_end or is_awaited):
+            ends = may_end and not self._has_spare(entry, host)
+            if is_here and (ends or is_awaited):
                 entry.may_lack_until = inf
         await self._fleet.stop(host, how)
         self._fleet.send_visitor()
@@ -133,6 +134,17 @@ class Operations:
 
     def _has_grace(self, how):
         return how == "stops" and self._plan.grace
+
+    def _has_spare(self, entry, host):
+        """Whether another peer must keep an instance `UP`; a spare's TTL check may be overdue."""
+        if self._plan.has_ttl_check:
+            return False
+        for other in self._fleet.hosts:
+            if other is not host:
+                with suppress(NotFound):
+                    other.peer.find(SERVICE, entry.id, owner=other.peer.name)
+                    return True
+        return False
 
     def _excuse_expired_results(self, host):
         """As bounds.md says, the leases that a peer still owns await their checks at its start."""

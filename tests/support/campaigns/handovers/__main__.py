@@ -5,6 +5,8 @@ import logging
 import random
 import sys
 
+from campaigns.containment import NotContained
+
 from .plans import KINDS, plan_of
 from .runs import breaches, shrink
 
@@ -26,7 +28,12 @@ def main():
     plans = [plan for plan in map(plan_of, seeds) if plan.kind in options.kinds]
     failed = 0
     for plan in plans:
-        found = breaches(plan)
+        try:
+            found = breaches(plan)
+        except NotContained as error:
+            failed += 1
+            _say(f"seed {plan.seed}, {plan.kind}: FAILED\n  {error}\n  {plan}")
+            continue
         failed += bool(found)
         _say(f"seed {plan.seed}, {plan.kind}: {'FAILED' if found else 'clean'}")
         for what, gap in found.items():

@@ -16,6 +16,9 @@ The figures are:
   below it change twice a second. "last one told" is the time from a write until the last client
   has it; some of it is due to the clients, since one process reads for all.
 - ping: the p99 of pings of the mesh's protocol, which another process sends at the same time.
+- N processes (`--only replicated`): one client writes 200 new keys of 100 bytes, one after another,
+  at one of N peers with disks, or at the leader of three etcd nodes. All share the cores.
+  "replicated" is `replicas=2`.
 """
 
 import argparse
@@ -34,6 +37,7 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.request import Request, urlopen
 
+from benchmarks.peer._replicated_writes import measure_etcd_cluster, measure_meshes
 from benchmarks.support import others
 from benchmarks.support.checkouts import Side, compared
 from benchmarks.support.http_load import (
@@ -52,6 +56,7 @@ from benchmarks.support.pings import LONGEST, PINGS_A_SECOND, Pinger
 from benchmarks.support.report import quantile
 from gossamer.cli.bench.peer_processes import PeerProcess
 
+PARTS = ["alone", "replicated"]
 # Sizes of values in bytes; larger ones are sent in several datagrams.
 SIZES = (100, 4000)
 # Keys that are written and read in turn.
@@ -263,6 +268,21 @@ def measure_watchers(peer: PeerProcess, given: Given, *, polls: bool) -> Figures
     }
 
 
+def run_trial(sides: list[Side], etcd: str, given: Given, parts: list[str]) -> dict[str, Figures]:
+    """Measure each checkout and etcd once."""
+    found: dict[str, Figures] = {side.label: {} for side in sides} | {"etcd": {}}
+    if "alone" in parts:
+        with divided_cores() as (own, _):
+            for side in sides:
+                found[side.label] |= measure_peer(side, given, own)
+            found["etcd"] |= measure_etcd(etcd, given, own)
+    if "replicated" in parts:
+        for side in sides:
+            found[side.label] |= measure_meshes(side, given.disk)
+        found["etcd"] |= measure_etcd_cluster(etcd, given.disk)
+    return found
+
+
 def medians(trials: list[Figures]) -> Figures:
     """Return the median of each figure."""
     return {label: quantile([trial[label] for trial in trials], 0.5) for label in trials[0]}
@@ -285,6 +305,7 @@ def main() -> None:
     parser.add_argument(
         "--clients", type=int, default=64, help="clients that write or read at the same time"
     )
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS)
     parser.add_argument("--watchers", type=int, default=1000)
     parser.add_argument("--seconds", type=float, default=10.0, help="duration of each measurement")
     parser.add_argument("--trials", type=int, default=3)
@@ -301,15 +322,11 @@ def main() -> None:
 
     given = Given(args.clients, args.watchers, args.seconds, args.disk)
     sides = compared(args.against)
-    found: dict[str, list[Figures]] = {each.label: [] for each in sides}
-    found["etcd"] = []
-    with divided_cores() as (own, _):
-        for trial in range(args.trials):
-            for side in sides:
-                sys.stderr.write(f"trial {trial + 1} of {args.trials}: {side.label}\n")
-                found[side.label].append(measure_peer(side, given, own))
-            sys.stderr.write(f"trial {trial + 1} of {args.trials}: etcd\n")
-            found["etcd"].append(measure_etcd(program, given, own))
+    found: dict[str, list[Figures]] = {}
+    for trial in range(args.trials):
+        sys.stderr.write(f"trial {trial + 1} of {args.trials}\n")
+        for label, measured in run_trial(sides, program, given, args.only).items():
+            found.setdefault(label, []).append(measured)
     tables = {label: medians(trials) for label, trials in found.items()}
     sys.stdout.write((json.dumps(tables, indent=2) if args.json else show(tables)) + "\n")
 

@@ -70,28 +70,46 @@ class Etcd(NamedTuple):
 @contextmanager
 def running_etcd(program: str, core: int, disk: Path | None = None) -> Iterator[Etcd]:
     """Run etcd on one core, with its data below `disk`."""
-    with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as b:
-        url, peers = (f"http://127.0.0.1:{each.getsockname()[1]}" for each in (one, b))
-    with tempfile.TemporaryDirectory(dir=disk) as directory:
-        command = [program, "--data-dir", directory, "--logger=zap", "--log-level=error"]
-        command += ["--listen-client-urls", url, "--advertise-client-urls", url]
-        command += ["--listen-peer-urls", peers, "--initial-advertise-peer-urls", peers]
-        command += ["--initial-cluster", f"default={peers}"]
-        etcd = subprocess.Popen(command, env={**os.environ, "GOMAXPROCS": "1"})
-        try:
-            while True:
-                try:
-                    ask(f"{url}/health")
-                    break
-                except URLError:
-                    if etcd.poll() is not None:
-                        sys.exit("etcd ended early: see its error above.")
-                    time.sleep(0.1)
-            keep_to(etcd.pid, {core})
-            yield Etcd(url, etcd.pid)
-        finally:
-            etcd.kill()
-            etcd.wait()
+    with etcd_cluster(program, 1, disk, GOMAXPROCS="1") as [etcd]:
+        keep_to(etcd.pid, {core})
+        yield etcd
+
+
+@contextmanager
+def etcd_cluster(
+    program: str, size: int, disk: Path | None, **variables: str
+) -> Iterator[list[Etcd]]:
+    """Run the nodes of one cluster, with their data below `disk`."""
+    urls = _free_urls(2 * size)
+    client_urls, peer_urls = urls[:size], urls[size:]
+    members = ",".join(f"n{number}={url}" for number, url in enumerate(peer_urls))
+    with tempfile.TemporaryDirectory(dir=disk) as directory, ExitStack() as stack:
+        nodes = {}
+        for number, (url, peer_url) in enumerate(zip(client_urls, peer_urls, strict=True)):
+            command = [program, "--name", f"n{number}", "--data-dir", f"{directory}/{number}"]
+            command += ["--listen-client-urls", url, "--advertise-client-urls", url]
+            command += ["--listen-peer-urls", peer_url, "--initial-advertise-peer-urls", peer_url]
+            command += ["--initial-cluster", members, "--logger=zap", "--log-level=error"]
+            nodes[url] = stack.enter_context(subprocess.Popen(command, env=os.environ | variables))
+            stack.callback(nodes[url].kill)
+        while not all(map(_is_healthy, nodes)):
+            if any(node.poll() is not None for node in nodes.values()):
+                sys.exit("etcd ended early: see its error above.")
+            time.sleep(0.1)
+        yield [Etcd(url, node.pid) for url, node in nodes.items()]
+
+
+def _free_urls(count: int) -> list[str]:
+    with ExitStack() as stack:
+        held = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
+        return [f"http://127.0.0.1:{each.getsockname()[1]}" for each in held]
+
+
+def _is_healthy(url: str) -> bool:
+    try:
+        return bool(ask(f"{url}/health"))
+    except URLError:
+        return False
 
 
 def in_base64(text: str) -> str:

@@ -4,7 +4,7 @@ from gossamer.simulations import Mesh, SimulatedPeer, host_address
 from gossamer.simulations.mesh import CLOCK_START
 
 CORE = 32
-SIZES = ("timers", "rumors_membership", "rumors_registry", "suspicions", "doubts")
+SIZES = ("rumors_membership", "rumors_registry", "suspicions", "doubts")
 
 
 def _sizes(peers: list[SimulatedPeer]) -> dict[str, int]:
@@ -36,6 +36,8 @@ def come_and_go(seed: int, rounds: int) -> float:
     core = mesh.settle(CORE)
     mesh.run_for(1.0)
     largest: list[dict[str, int]] = []
+    # Cancelled timers pile up and go in batches, so a sample would miss their peaks.
+    most_timers = 0
     visitors: list[SimulatedPeer] = []
     for number in range(rounds):
         visitor = mesh.add(f"visitor-{number}", seeds=[core[number % CORE].address], start=False)
@@ -53,8 +55,10 @@ def come_and_go(seed: int, rounds: int) -> float:
                 mesh.peers.pop(gone.name)
         for name in [name for name, peer in mesh.peers.items() if not peer.running]:
             del mesh.peers[name]
+        most_timers = max(most_timers, *(len(peer.gossip.inside.context.timers) for peer in core))
         if number % 50 == 49:
-            largest.append(_sizes(core))
+            largest.append({**_sizes(core), "timers": most_timers})
+            most_timers = 0
     half = len(largest) // 2
     for name in largest[0]:
         before = max(sizes[name] for sizes in largest[1:half])

@@ -464,12 +464,12 @@ def test_a_terminal_gets_colour_and_loses_nothing(here: str) -> None:
 def test_a_narrow_terminal_keeps_addresses_whole_and_shows_the_rest_below(here: str) -> None:
     """Columns that do not fit move below the table, instead of being cut off."""
     flags = ["--port", "65535", "--id", "narrow-1", "--address", "192.168.100.100"]
-    more = ["--zone", "eu-west-1a", "--ttl", "1h", "--tag", "canary"]
+    more = ["--zone", "eu-west-1a", "--ttl", "1h", "--tag", "canary-in-west"]
     assert gossamer("register", "narrow", *flags, *more, http=here).code == 0
     lines = lines_of(in_terminal("lookup", "narrow", "--http", here, columns=50))
     assert max(map(len, lines)) <= 50
     assert any("192.168.100.100:65535" in line for line in lines)
-    assert ["narrow-1", "tags", "canary"] in [line.split() for line in lines]
+    assert ["narrow-1", "tags", "canary-in-west"] in [line.split() for line in lines]
 
 
 def test_a_pipe_gets_no_colour_and_whole_values(here: str) -> None:

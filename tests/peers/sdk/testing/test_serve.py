@@ -109,6 +109,8 @@ class World:
         self.ips = [peer.address[0] for peer in mesh.peers]
         self.cuts, self.crashed, self.paused, self.loss = [], set(), set(), None
         self.violations = []
+        # Servers whose restart the present client may have missed, since its reset was lost.
+        self.half_open = set()
 
     def is_cut(self, one, other):
         return any((one in side) != (other in side) for side in self.cuts)
@@ -116,6 +118,8 @@ class World:
     def expected(self, caller, server):
         if self.is_cut(caller, server) or server in self.paused:
             return {"timeout"}
+        if server in self.half_open:
+            return {200, "error", "timeout"}
         result = "error" if server in self.crashed else 200
         return {result} if self.loss is None else {result, "timeout"}
 
@@ -144,6 +148,8 @@ class World:
                 await mesh.restart(index)
                 self.crashed.discard(index)
                 self.paused.discard(index)
+                if self.loss is not None:
+                    self.half_open.add(index)
                 await self.serve(index)
             case "pause" if index not in self.crashed:
                 mesh.pause(index)
@@ -171,6 +177,7 @@ async def test_no_call_crosses_a_fault(autojump_clock, seed):
             await world.serve(index)
         for _ in range(8):
             caller = world.rng.randrange(4)
+            world.half_open.clear()
             async with async_client(mesh.peers[caller], timeout=0.5) as client:
                 for _ in range(2):
                     for server, ip in enumerate(world.ips):

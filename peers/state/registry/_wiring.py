@@ -357,7 +357,7 @@ def update_reasons(inside: RegistryObjects, now: float, *, of_core: bool = True)
     """Update the reasons why answers may be out of date; `of_core` includes those of the core."""
     if of_core:
         inside.reasons = inside.mesh.reasons
-        inside.partition.review_quorum()
+        inside.partition_signs.review_quorum()
     reasons, partition = inside.reasons, inside.partition.reason
     is_loss = has_effect(reasons, Effect.MAYBE_PARTITIONED)
     if partition is not None and not is_loss:

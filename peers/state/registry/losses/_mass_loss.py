@@ -233,8 +233,7 @@ class SuspectedPartition:
         self._living -= self._lost.keys()
         self._newcomers.clear()
         self._is_likely = True
-        # This peer may be one that has returned, and it cannot count those before it.
-        self._ends_with_quorum = not self._has_quorum()
+        self._ends_with_quorum = False
 
     def ended(self, name: str) -> None:
         """Handle a member that is certainly gone: it left, was removed, or its loss is accepted."""

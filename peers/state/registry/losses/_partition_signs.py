@@ -40,6 +40,8 @@ class PartitionSigns:
         self._mesh = mesh
         self._has_instances = has_instances
         self.partition = SuspectedPartition(living, self._is_sibling, self._has_quorum)
+        # Set by a join without a quorum: this peer has not seen who was lost, or has returned.
+        self._awaits_quorum = False
 
     def member_changed(self, event: Event, now: float) -> None:
         """Handle an event of a member."""
@@ -75,9 +77,18 @@ class PartitionSigns:
         if not event.lost or (isinstance(event, Joined) and self._has_ended(event.lost, now)):
             return False
         dead = [each for each in self._members() if each.status is Status.DEAD]
-        dead.sort(key=lambda each: each.since, reverse=True)
+        dead.sort(key=lambda member: (_is_silently_dead(member), member.since), reverse=True)
         self.partition.inherit(event.lost, [each.name for each in dead], self._mesh.clock.time(now))
+        self._awaits_quorum = not self._has_quorum()
         return True
+
+    def review_quorum(self) -> None:
+        """Handle a possible change of the votes."""
+        self.partition.review_quorum()
+        if self._awaits_quorum and self._has_quorum():
+            self._awaits_quorum = False
+            if self._misses_fewer_than(len(self.partition.names)):
+                self.partition.end()
 
     def warn_newcomers(self) -> None:
         """Give the core what it reports in its greetings."""
@@ -93,10 +104,15 @@ class PartitionSigns:
             return True  # that side had lost this peer's own server, and has just found it again
         returns = self._count_returns(now)
         had_quorum = votes._replace(heard=votes.heard - returns).has_quorum
+        return not had_quorum and self._misses_fewer_than(lost)
+
+    def _misses_fewer_than(self, lost: int) -> bool:
+        """Whether one of so many lost members is back; a greeting does not name them."""
+        votes = self._mesh.quorum.attendance()
         missing = votes.voters - votes.heard + self._count_confirmed_losses()
         # The greeting has counted this peer, so only another one's return leaves fewer missing.
         # But it could not count the vote that this peer takes over from a lost one on its host.
-        return not had_quorum and missing < lost + self._is_on_lost_host()
+        return missing < lost + self._is_on_lost_host()
 
     def _count_confirmed_losses(self) -> int:
         """Count the lost members that no longer vote, since they died before the partition."""

@@ -150,7 +150,7 @@ def test_a_peer_that_restarts_at_once_in_an_even_split_keeps_the_mark(disks):
 
 @pytest.mark.parametrize("seed", sampled(range(12), in_ci=[6]))
 def test_a_rolling_restart_keeps_loss_in_an_even_split(seed):
-    """bounds.md has the exceptions: a peer starts together with its seed, or another is down."""
+    """bounds.md has the exception: a peer starts together with its seed."""
     rng = random.Random(seed)
     near, far = [("a, b, c", "d, e, f"), ("a, b", "d, e")][seed % 2]
     # An earlier member counts for the size of the mesh; two of five would be no mass loss.
@@ -162,11 +162,26 @@ def test_a_rolling_restart_keeps_loss_in_an_even_split(seed):
         f"{far} are cut off; 30 s pass",
     ]
     groups = [near.removeprefix("a, "), "a", "b", "a"]
-    restarts = [RESTARTS[0], *rng.choices(RESTARTS, k=3)]
-    rows = [f"{how.format(group)}; 12 s pass" for how, group in zip(restarts, groups, strict=True)]
+    rows = [f"{rng.choice(RESTARTS).format(group)}; 12 s pass" for group in groups]
     *during, healed = play(["; ".join(split), *rows, "the network heals; 10 s pass"], seed=seed)
     assert during == [[f"{near}: o2 (unverified) [loss]", f"{far}: o2 [loss]"]] * 5, (split, rows)
     assert healed == [f"{near}, {far}: o2"]
+
+
+OVERLAPS = [
+    "b, c are killed; 3 s pass; b, c restart",
+    "c is killed; 5 s pass; b restarts; 5 s pass; c restarts",
+    "c stops gracefully; 5 s pass; b restarts; 5 s pass; c restarts",
+]
+
+
+@pytest.mark.parametrize("seed", sampled(range(12), in_ci=[0, 4]))
+def test_restarts_that_overlap_keep_loss_in_an_even_split(seed):
+    seeds, disks = ["a", "a, c"][seed // 3 % 2], ["", " with disks"][seed // 6]
+    mesh = f"{seeds} are the seeds; a, b, c, d, e, f form a mesh{disks}; d registers o2"
+    restarts = [f"{OVERLAPS[seed % 3]}; 12 s pass", "a restarts; 12 s pass"]
+    outputs = play([f"{mesh}; d, e, f are cut off; 30 s pass", *restarts * 2], seed=seed)
+    assert outputs == [["a, b, c: o2 (unverified) [loss]", "d, e, f: o2 [loss]"]] * 5
 
 
 def test_a_host_that_restores_the_quorum_under_a_new_name_inherits_no_loss():

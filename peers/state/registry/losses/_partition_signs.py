@@ -77,6 +77,7 @@ class PartitionSigns:
         if not event.lost or (isinstance(event, Joined) and self._has_ended(event.lost, now)):
             return False
         dead = [each for each in self._members() if each.status is Status.DEAD]
+        # A later death on evidence is that of a peer on this side.
         dead.sort(key=lambda member: (_is_silently_dead(member), member.since), reverse=True)
         self.partition.inherit(event.lost, [each.name for each in dead], self._mesh.clock.time(now))
         self._awaits_quorum = not self._has_quorum()

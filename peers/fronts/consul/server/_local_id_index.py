@@ -14,13 +14,14 @@ import logging
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from typing import NoReturn
+from zlib import crc32
 
 from gossamer.peers.model import ALL_NAMESPACES, Instance, NotFound, one_name, split_name
 from gossamer.peers.model.api import BoundedMap, Metric, Reading, counter
 from gossamer.peers.system.http import HttpError, current_caller, encode_json, shorten
 
 from ._documents import check_id, check_of, has_id, service_id
-from ._mapping import SentService, is_from_client, is_from_file
+from ._mapping import SentService, is_from_client, is_from_file, unpack
 from ._nodes import Nodes
 
 _log = logging.getLogger("gossamer.http")
@@ -75,12 +76,13 @@ class IdIndex:
         for each in checks:
             self._checks.keep((namespace, each), place)
 
-    def keep_free_checks(self, instance: Instance) -> None:
-        """Give a restored instance the ids of its checks that no other has; it may be a standby."""
-        for state in instance.checks:
-            key = split_name(instance.service)[0], check_id(state.name, instance)
-            if key not in self._checks:
-                self._checks.keep(key, (instance.service, instance.id))
+    def keep_free_ids(self, instance: Instance) -> None:
+        """Give a restored instance those of its ids that no other has; it may be a standby."""
+        namespace, place = split_name(instance.service)[0], (instance.service, instance.id)
+        checks = ((self._checks, check_id(state.name, instance)) for state in instance.checks)
+        for places, consul_id in ((self._services, service_id(instance)), *checks):
+            if (namespace, consul_id) not in places:
+                places.keep((namespace, consul_id), place)
 
     def recall(self, namespace: str, id: str) -> Instance | None:
         """Return the service that has registered with an id, without a search."""
@@ -175,11 +177,9 @@ class IdIndex:
         """As `find_check`, but also for a service that has registered at another peer since."""
         place = self._checks.get((namespace, id))
         shown = None if place is None else self._nodes.find_instance(*place)
-        if shown is not None and shown.owner != self._nodes.own and may_change(shown):
-            mine = self._nodes.own_record(shown)
-            name = None if mine is None else check_of(mine, id)
-            if mine is not None and name is not None and _is_standby(mine, shown):
-                return mine, name
+        mine = None if shown is None else self._standby_of(shown)
+        if mine is not None and may_change(mine) and (name := check_of(mine, id)) is not None:
+            return mine, name
         return self.find_check(namespace, id)
 
     def _search(
@@ -205,18 +205,28 @@ class IdIndex:
 
     def _at(self, service: str, id: str) -> Instance | None:
         found = self._nodes.find_instance(service, id)
-        if found is None or not self._nodes.is_at_home(found):
+        if found is None:
             return None
+        if not self._nodes.is_at_home(found):
+            # A report moves a service, but its client may still change it where it last registered.
+            registered_here = unpack(found.foreign).get("at") in peer_marks(self._nodes.own)
+            return self._standby_of(found) if registered_here else None
         # After a change of its tags at another peer, only this peer's record has the checks.
         return found if found.owner == self._nodes.own else self._nodes.own_record(found)
 
+    def _standby_of(self, shown: Instance) -> Instance | None:
+        """Return this peer's record of another peer's instance, if a report would move it here."""
+        mine = None if shown.owner == self._nodes.own else self._nodes.own_record(shown)
+        if mine is None or (mine.netloc, mine.foreign) != (shown.netloc, shown.foreign):
+            return None
+        names = {check.name for check in mine.checks}
+        return mine if names and names == {check.name for check in shown.checks} else None
 
-def _is_standby(mine: Instance, shown: Instance) -> bool:
-    """Whether a report for this peer's record would count for the shown one."""
-    has_same_checks = {check.name for check in mine.checks} == {
-        check.name for check in shown.checks
-    }
-    return has_same_checks and (mine.netloc, mine.foreign) == (shown.netloc, shown.foreign)
+
+def peer_marks(name: str) -> tuple[int, int]:
+    """Return the two values of `at` that name a peer as the place of a service's registration."""
+    mark = crc32(name.encode())
+    return mark, mark ^ 1
 
 
 def may_change(instance: Instance) -> bool:

@@ -13,7 +13,6 @@ import logging
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
-from zlib import crc32
 
 from gossamer.peers.fronts.consul.codec import (
     carry_override,
@@ -36,7 +35,7 @@ from gossamer.peers.model.api import BoundedMap, Catalog
 from gossamer.peers.system.http import HttpError
 
 from ._documents import check_id, service_id
-from ._local_id_index import OWN_MOST, IdIndex
+from ._local_id_index import OWN_MOST, IdIndex, peer_marks
 from ._mapping import SentCheck, SentService, is_from_client, unpack
 from ._nodes import Nodes, OwnRegistry
 
@@ -50,7 +49,7 @@ class OwnServices:
         self._registry = registry
         self._nodes = nodes
         self._ids = ids
-        self._mark = crc32(nodes.own.encode())
+        self._mark, self._second_mark = peer_marks(nodes.own)
         # By service and id in the registry: the last registration with all checks, since a client
         # can add and remove single ones.
         self._sent = BoundedMap[tuple[str, str], SentService](OWN_MOST)
@@ -103,7 +102,7 @@ class OwnServices:
             is_sent = is_from_client(each) and self._nodes.is_readable(each)
             if is_sent and unpack(each.foreign).keys().isdisjoint(("home", "node", "peer")):
                 self._exposed.keep((each.service, each.id), None)
-                self._ids.keep_free_checks(each)
+                self._ids.keep_free_ids(each)
             yield
 
     def is_exposed(self, service: str, id: str) -> bool:
@@ -173,11 +172,12 @@ class OwnServices:
         return instance
 
     def _new_mark(self, sent: SentService) -> int:
-        """Return this peer's mark, or a variant if a report has moved it to another owner."""
+        """Return this peer's mark, or its second if a report has moved it to another owner."""
         shown = self._nodes.find_instance(sent.fields.full_name, str(sent.fields.id))
         if shown is None or shown.owner == self._nodes.own or is_local(shown.address):
             return self._mark
-        return self._mark ^ 1 if unpack(shown.foreign).get("at") == self._mark else self._mark
+        is_taken = unpack(shown.foreign).get("at") == self._mark
+        return self._second_mark if is_taken else self._mark
 
     def _at_former_port(self, sent: SentService) -> list[Instance]:
         """Return the records that other peers have of a service whose port changes now."""

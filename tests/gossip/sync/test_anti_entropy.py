@@ -80,6 +80,18 @@ def test_under_constant_change_repair_comes_all_the_same() -> None:
     assert bench.now - began == pytest.approx(4.0, abs=0.11)
 
 
+@pytest.mark.parametrize(("agreeing", "is_synced"), [("bbbb", True), ("bcbc", False)])
+def test_one_agreeing_member_does_not_put_repair_off(agreeing, is_synced) -> None:
+    """It may have missed the same change as this peer."""
+    bench = Bench()
+    bench.meet("a", "b", "c")
+    for name in agreeing:
+        bench.inside.anti_entropy.on_digest(bench.core.members[name], bench.core.root, bench.now)
+        bench.now += 1.5
+    bench.context.digest.changed_at = bench.now
+    assert bool(_compared(bench, OTHER_ROOT)) is is_synced
+
+
 def test_after_a_return_digests_are_compared_beside_the_probes() -> None:
     """After a return, three random members are asked for their digests, one after the other."""
     bench = _after_a_return()

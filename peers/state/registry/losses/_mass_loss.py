@@ -51,7 +51,8 @@ from ._self_preservation import SelfPreservation, accepted_name
 # - after some time, the seeds show that they are gone (gossip/join/_lost_members.py),
 # - an operator has accepted the loss, or removed the lost members.
 #
-# The restart or reload of a member that was never lost is no such sign, even if it is a seed.
+# The restart or reload of a member that was never lost is no such sign, even if it is a seed,
+# unless the suspicion began only because that member was down.
 #
 # Members that were declared dead on evidence do not count: their hosts reported that they are gone.
 # Neither does a job, a peer with a generated name and no instances, that vanishes by itself.

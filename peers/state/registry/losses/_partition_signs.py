@@ -50,19 +50,26 @@ class PartitionSigns:
             case MemberFailed(member, _, definite):
                 name, time_ms = member.name, self._mesh.clock.time(now)
                 if definite:
-                    partition.vacate(name, member.address[0])
+                    self._vacate(member)
                 is_job = is_generated_name(name) and not self._has_instances(name)
                 partition.failed(name, definite, now, time_ms, is_job=is_job)
             case MemberSuspected(member):
                 partition.suspected(member.name)
             case MemberLeft(member):
-                partition.vacate(member.name, member.address[0])
+                self._vacate(member)
                 partition.ended(member.name)
             case MemberReturned(member) | MemberJoined(member) | MemberUpdated(member):
                 if self._is_sign_of_life(member):
                     partition.lives(member.name, self._siblings_of(member), member.address[0])
             case MemberForgotten(name):
                 partition.forgotten(name)
+
+    def _vacate(self, member: Member) -> None:
+        # After a small loss that a majority has confirmed, the member's successor counts as new.
+        # That ends the suspicion of a peer that the restart has left alone.
+        partition = self.partition
+        if partition.reason or any(map(self._mesh.quorum.is_voter, partition.names)):
+            partition.vacate(member.name, member.address[0])
 
     def seed_returned(self, event: SeedReturned) -> None:
         """Handle a seed that responds again."""

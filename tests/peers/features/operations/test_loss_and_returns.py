@@ -184,6 +184,26 @@ def test_restarts_that_overlap_keep_loss_in_an_even_split(seed):
     assert outputs == [["a, b, c: o2 (unverified) [loss]", "d, e, f: o2 [loss]"]] * 5
 
 
+@pytest.mark.parametrize("seed", sampled(range(24), in_ci=[0, 7]))
+def test_restarts_after_a_small_loss_leave_no_mark(seed):
+    """The peer that stays up is alone for a moment, and then rightly reports `loss`.
+
+    bounds.md has the exception: peers that start at the same moment.
+    """
+    rng = random.Random(seed)
+    restarting, lost = [("b", "d"), ("b, c", "d, e"), ("b, c", "d")][seed % 3]
+    ending = rng.choice(["are killed", "stop gracefully"])
+    start = rng.choice(["restarts", "restarts under a new name"])
+    names = restarting.split(", ")
+    rows = [
+        f"{rng.choice(['a', 'a, b', 'a, d'])} are the seeds; a, {restarting}, {lost} form a mesh",
+        f"{lost} lose power; 25 s pass",
+        *(f"{name} {ending}; 5 s pass" for name in names),
+        *(f"{name} {start}; 8 s pass" for name in names),
+    ]
+    assert play(["; ".join(rows)], seed=seed) == [[f"a, {restarting}: nothing"]], rows
+
+
 def test_a_host_that_restores_the_quorum_under_a_new_name_inherits_no_loss():
     outage = "a, b, c, d, e, f form a mesh; b, c, d, e, f lose power; 90 s pass"
     outputs = play([f"{outage}; b restarts; 15 s pass", "c restarts under a new name; 15 s pass"])

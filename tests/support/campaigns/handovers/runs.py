@@ -8,7 +8,7 @@ import trio
 import trio.testing
 from virtual.whole_peers import open_town, schedule_by_seed
 
-from campaigns.containment import strictly
+from campaigns.containment import MAX_CPU_TIME, strictly
 
 from .clients import Clients
 from .hosts import Fleet
@@ -42,7 +42,8 @@ async def _play(plan, judge, directory):
 def breaches(plan):
     """Run a plan; return the longest gap of each kind that nothing excuses."""
     judge, clock = Judge(of_keys=plan.family == "key"), trio.testing.MockClock(autojump_threshold=0)
-    with tempfile.TemporaryDirectory() as path, pytest.MonkeyPatch.context() as patch, strictly():
+    limit = strictly(MAX_CPU_TIME + plan.size)  # 300 clients behind a balancer need a minute
+    with tempfile.TemporaryDirectory() as path, pytest.MonkeyPatch.context() as patch, limit:
         schedule_by_seed(patch, plan.seed)
         trio.run(_play, plan, judge, Path(path), clock=clock)
     gaps = sorted(judge.gaps, key=lambda gap: gap.seconds)

@@ -10,7 +10,6 @@ from gossamer.gossip import (
     Gossip,
     Kind,
     Member,
-    MemberFlags,
     Metric,
     Quarantine,
     Reason,
@@ -30,10 +29,10 @@ from gossamer.peers.model import (
     PeerInfo,
     format_address,
     format_mesh_id,
-    is_older,
 )
 from gossamer.peers.runtime.network import SeedAddresses
 from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.state.records import member_has_disk
 from gossamer.peers.state.registry import Registry
 
 if TYPE_CHECKING:
@@ -41,7 +40,6 @@ if TYPE_CHECKING:
 
 _UNHEARD = "not heard since this peer started"
 _OTHER_MESHES_SHOWN = 3
-_ANNOUNCES_DISK = (0, 13)
 
 
 def each_member(
@@ -107,19 +105,13 @@ def each_member(
                 rtt=member.rtt,
                 root=_digest(member, own.root),
                 version=member.about.version,
-                disk=_has_disk(member),
+                disk=member_has_disk(member),
                 settled=registry.is_settled(member),
             )
         except Exception as error:  # noqa: BLE001 - one member must not hide the others
             quarantine.set_aside(error, "members", member.name)
         else:
             yield registry.drains.mark(other)
-
-
-def _has_disk(member: Member) -> bool | None:
-    if is_older(member.about.version, _ANNOUNCES_DISK):
-        return None
-    return MemberFlags.HAS_DISK in member.about.marks
 
 
 def _digest(member: Member, own: str | None) -> str | None:

@@ -142,4 +142,8 @@ from ._stamps import (
     tie_break_stamp as tie_break_stamp,
     written_at as written_at,
 )
-from ._succession import Succession as Succession, rendezvous_weight as rendezvous_weight
+from ._succession import (
+    Succession as Succession,
+    member_has_disk as member_has_disk,
+    rendezvous_weight as rendezvous_weight,
+)

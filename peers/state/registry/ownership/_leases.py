@@ -34,7 +34,13 @@ from itertools import islice
 from math import inf
 
 from gossamer.gossip import MARK_SIZE, BoundedMap, RenewalsHeard
-from gossamer.peers.state.records import Deadlines, InstanceKey, MemberFromDisk, Replication
+from gossamer.peers.state.records import (
+    Deadlines,
+    InstanceKey,
+    MemberFromDisk,
+    Replication,
+    member_has_disk,
+)
 from gossamer.peers.state.registry.view import RegistryView
 
 _TICK_EVERY = 1.0
@@ -184,9 +190,20 @@ class ForwardedHeartbeats:
         """The time at which `unanswered` must be called next."""
         return self._due.next
 
-    def forward(self, subject: InstanceKey, owner: str, ttl: float, now: float) -> bool:
-        """Forward a heartbeat to the owner; return False if the owner is not here."""
+    def can_renew(self, subject: InstanceKey, owner: str) -> bool:
+        """Whether an owner is here, and is not known to have lost the checks of a lease."""
         if not self._view.is_here(owner):
+            return False
+        entry, member = self._view.entry(subject), self._mesh.members.get(owner)
+        record = None if entry is None else entry.records.get(owner)
+        if record is None or member is None:
+            return True
+        # A lease has `renewed_ms` after its owner's restart, which only a disk's checks survive.
+        return not (record.renewed_ms and record.checks and member_has_disk(member) is False)
+
+    def forward(self, subject: InstanceKey, owner: str, ttl: float, now: float) -> bool:
+        """Forward a heartbeat to the owner; return False if it cannot renew the lease."""
+        if not self.can_renew(subject, owner):
             return False
         mark = mark_of(subject)
         self._mesh.renew(owner, mark, _gathering(ttl), now)

@@ -203,6 +203,8 @@ class OwnRecords:
     ) -> None:
         """As `publish`, for new values that are no registration, and so bring no checks back."""
         are_lost = self.provenance[subject].lost_checks
+        if are_lost and record.leased:  # so that other peers refuse its heartbeats too
+            record = renewed(record, self._mesh.clock.time(now - age))
         self.publish(subject, record, now, age=age)
         self.note_lost_checks(subject, are_lost=are_lost)
 

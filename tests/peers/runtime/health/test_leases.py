@@ -153,6 +153,23 @@ async def test_the_status_follows_the_server(
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.parametrize("prefers_owner", [True, False], ids=["to_owner", "to_other"])
+@pytest.mark.parametrize("event", [restart, restart_and_edit, register_at_both_and_restart])
+async def test_a_client_learns_of_lost_checks_before_its_lease_ends(
+    event, prefers_owner, autojump_clock, tmp_path
+):
+    async with open_town() as town, trio.open_nursery() as nursery:
+        site = await open_site(
+            town, nursery, tmp_path, event, prefers_owner=prefers_owner, obeys_404=True
+        )
+        await trio.sleep(0.5)
+        await event(site)
+        with trio.move_on_after(2 * TTL):
+            async for found in site.other.watch("web"):
+                assert found
+        nursery.cancel_scope.cancel()
+
+
 @pytest.mark.parametrize("delay", sampled([2.0, 0.0, 0.2, 7.0, 11.0], in_ci=[2.0]))
 @pytest.mark.parametrize("event", EVENTS)
 async def test_a_removed_instance_does_not_return(

@@ -15,6 +15,7 @@ from gossamer.cli.bench.peer_processes import PeerProcess
 
 MESH_SIZES = (3, 8, 16)
 ETCD_NODES = 3
+ETCD_TXN = "/v3/kv/txn"
 WRITES = 200
 VALUE = "x" * 100
 # In seconds: until the syncs of the joins, or the rumors of the previous row, have ended.
@@ -54,10 +55,12 @@ def _mean_ms(address: str, write: Callable[[str], Asked]) -> float:
     with closing(HTTPConnection(address, timeout=30)) as connection:
         began = time.monotonic()
         for number in range(WRITES):
-            connection.request(*write(f"{began}/{number}"))
+            request = write(f"{began}/{number}")
+            connection.request(*request)
             response = connection.getresponse()
             body = response.read()
-            if response.status not in (200, 201):
+            is_refused = request.path == ETCD_TXN and not json.loads(body).get("succeeded")
+            if response.status not in (200, 201) or is_refused:
                 raise SystemExit(f"A write failed with {response.status}: {body.decode()}")
         return 1000 * (time.monotonic() - began) / WRITES
 
@@ -95,7 +98,7 @@ def _etcd_put(key: str) -> Asked:
 def _etcd_create(key: str) -> Asked:
     is_new = {"key": in_base64(key), "target": "CREATE", "create_revision": 0}
     put = {"request_put": json.loads(_etcd_put(key).body)}
-    return Asked.of_etcd("/v3/kv/txn", {"compare": [is_new], "success": [put]})
+    return Asked.of_etcd(ETCD_TXN, {"compare": [is_new], "success": [put]})
 
 
 def _is_leader(url: str) -> bool:

@@ -6,6 +6,7 @@ Attached programs need threads and sockets, so their clients here repeat the req
 import json
 from contextlib import suppress
 from dataclasses import dataclass
+from math import inf
 
 import trio
 from trio import current_time as now
@@ -29,6 +30,8 @@ class Entry(Expected):
     last_peer: object = None
     """The peer process that has accepted its last request."""
     is_removed: bool = False
+    ended_at: Host | None = None
+    """The host with whose peer it has ended, until it registers again."""
 
     @property
     def address(self):
@@ -94,6 +97,7 @@ class Clients:
 
     async def register(self, entry):
         host = entry.at
+        self._excuse_override_left_behind(entry)
         if self._family == "key":
             host.peer.kv.put(entry.id, entry.value)
         elif self._family == "consul":
@@ -105,7 +109,14 @@ class Clients:
             is_guest = self._family == "attached" and host is not entry.home
             path = f"services/{SERVICE}/instances/{entry.id}"
             await host.put(path, self._definition(entry), **{"X-Gossamer-Guest": str(is_guest)})
-        entry.last_peer = host.peer
+        entry.last_peer, entry.ended_at = host.peer, None
+
+    def _excuse_override_left_behind(self, entry):
+        """As bounds.md says, a peer that is back keeps an ended instance's override to itself."""
+        former = entry.ended_at
+        has_moved = former not in (None, entry.at) and former.peer.is_running
+        if has_moved and entry.role.removeprefix("late-") == "drained":
+            entry.spreads_until = inf
 
     async def apply_role(self, entry, host):
         """Drain or remove an entry, as its role says; a key gets a new value for a drain."""

@@ -129,7 +129,7 @@ class ScriptedCore:
     name = "me"
     address = "10.0.0.100", 7940
     server = 0
-    quorum = SimpleNamespace(attendance=lambda: Votes(1, 1))
+    quorum = SimpleNamespace(is_voter=lambda _name: True, attendance=lambda: Votes(1, 1))
 
     def __init__(self):
         self.now, self.clock = START, ScriptedClock()

@@ -104,8 +104,8 @@ def test_leases_are_those_of_a_plain_table(seed):
 @pytest.mark.parametrize("seed", range(5))
 def test_a_forwarded_heartbeat_waits_for_the_owner_that_got_it_last(seed):
     rng, now, sent = Random(seed), 0.0, []
-    mesh = SimpleNamespace(renew=lambda owner, mark, *_: sent.append((owner, mark)))
-    view = SimpleNamespace(is_here=lambda owner: owner != "gone")
+    mesh = SimpleNamespace(members={}, renew=lambda owner, mark, *_: sent.append((owner, mark)))
+    view = SimpleNamespace(entry=lambda _: None, is_here=lambda owner: owner != "gone")
     heartbeats = ForwardedHeartbeats(mesh, view, limit=10)
     # By instance: the owner, the time of the last heartbeat, and when the wait is over.
     waiting = {}

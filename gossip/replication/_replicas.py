@@ -431,8 +431,10 @@ class Replicas(Component):
                 if row is not None and part.epoch > row.epoch:
                     self._unannounced.warn_owner(part.owner, part.head)
                 continue
-            self.absent_owners[part.owner] = part.epoch
             self.departures.update(part, None, now)
+            # A newcomer's part can arrive before the update that it has joined.
+            if row is not None or now - part.departed_at >= self._reap_interval:
+                self.absent_owners[part.owner] = part.epoch
             if self.departures.is_collectable(part, now):
                 self._drop(part, now)
         for owner, (_, declined) in list(self._declined.items()):

@@ -285,6 +285,20 @@ def test_a_dead_owners_part_is_dropped_after_its_time() -> None:
     assert bench.inside.replicas.merge_snapshot("o", EPOCH + 1, 1, {"k": b"y"}, bench.now)
 
 
+@pytest.mark.parametrize("phase", range(10))
+@pytest.mark.parametrize(("lead", "is_listed"), [(1.5, True), (21, False)])
+def test_a_part_that_overtakes_its_new_owner_is_no_leftover(lead, is_listed, phase) -> None:
+    """The owner of a leftover is told that it has left, which hides its instances everywhere."""
+    bench = Bench()
+    bench.meet("t")
+    bench.inside.prober.stop()
+    bench.run(phase)
+    bench.hear("t", updates=[delta("new", 0, ("k", b"v"))])
+    bench.run(lead)
+    bench.hear("t", updates=[about("new").encode()])
+    assert ("new" in bench.core.members) is is_listed
+
+
 def test_a_tombstone_of_a_part_is_forgotten_in_time() -> None:
     """After `tombstone_for`, nothing is stored about the owner."""
     bench = _bench(part_for=50.0, tombstone_for=100.0, dead_for=60.0, left_for=10.0)

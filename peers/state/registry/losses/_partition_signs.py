@@ -40,7 +40,7 @@ class PartitionSigns:
         self._mesh = mesh
         self._has_instances = has_instances
         self.partition = SuspectedPartition(living, self._is_sibling, self._has_quorum)
-        # Set by a join without a quorum: this peer has not seen who was lost, or has returned.
+        # Set by a join without a quorum: this peer cannot know which members have returned.
         self._awaits_quorum = False
 
     def member_changed(self, event: Event, now: float) -> None:

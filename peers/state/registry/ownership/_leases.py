@@ -23,6 +23,7 @@ to the members that it has met, and once more to the owner when it has joined.
 
 A lease does not outlive its health checks, whose definitions only one peer has.
 No other peer takes it over, and after a restart without them only a registration renews it.
+Other peers refuse its heartbeats too, if they know that the owner has no disk.
 An edit at another peer moves the lease. Its record names the first peer in `lives_with`, ends with
 that peer's record, and passes each heartbeat on to it.
 

@@ -30,7 +30,7 @@ class Entry(Expected):
     last_peer: object = None
     """The peer process that has accepted its last request."""
     is_removed: bool = False
-    ended_at: Host | None = None
+    former_host: Host | None = None
     """The host with whose peer it has ended, until it registers again."""
 
     @property
@@ -109,11 +109,11 @@ class Clients:
             is_guest = self._family == "attached" and host is not entry.home
             path = f"services/{SERVICE}/instances/{entry.id}"
             await host.put(path, self._definition(entry), **{"X-Gossamer-Guest": str(is_guest)})
-        entry.last_peer, entry.ended_at = host.peer, None
+        entry.last_peer, entry.former_host = host.peer, None
 
     def _excuse_override_left_behind(self, entry):
         """As bounds.md says, a peer that is back keeps an ended instance's override to itself."""
-        former = entry.ended_at
+        former = entry.former_host
         has_moved = former not in (None, entry.at) and former.peer.is_running
         if has_moved and entry.role.removeprefix("late-") == "drained":
             entry.spreads_until = inf

@@ -126,7 +126,7 @@ class Operations:
             if is_here and (ends or is_awaited):
                 entry.may_lack_until = inf
             if ends and entry.last_peer is host.peer and (how == "leaves" or not self._plan.disk):
-                entry.ended_at = host
+                entry.former_host = host
         await self._fleet.stop(host, how)
         self._fleet.send_visitor()
         await trio.sleep(0.3)

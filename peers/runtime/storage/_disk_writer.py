@@ -339,11 +339,12 @@ class DiskWriter:
                 set_unread_aside(self._directory)
             self._is_read = True
             self._file, _ = open_file(self._directory)
-        if self._file.is_gone:
-            raise OSError("its database was deleted or replaced, and only a restart opens another")
         # Before the records: without the latest epoch, the next life could seem to be an older one.
         self._storage.catch_up()
         self._second.write(batch, self._file.write, self._wall)
+        # After the write: a directory that was only moved may be opened at its new path.
+        if self._file.is_gone:
+            raise OSError("its database was moved, deleted or replaced; move it back, or restart")
 
     def _after_fork(self) -> None:
         _of_others.extend((self._file, self._second))

@@ -312,3 +312,22 @@ async def test_a_deleted_directory_is_a_failing_disk(autojump_clock, tmp_path, i
         peer.kv.put("key", "1")
         with pytest.raises(Unavailable, match=r"not on disk.*deleted or replaced"):
             await peer.secure(durable=True)
+
+
+@pytest.mark.parametrize("is_moved_back", [False, True])
+async def test_a_moved_directory_loses_no_write(autojump_clock, tmp_path, is_moved_back):
+    directory = tmp_path / "data"
+    async with open_town() as town:
+        peer = await town.start(1, data_dir=directory)
+        await trio.sleep(5)
+        moved = directory.rename(tmp_path / "moved")
+        peer.kv.put("early", "1")
+        await until(lambda: _has_disk_reason(peer), 3, 0.5)
+        peer.kv.put("late", "2")
+        if is_moved_back:
+            moved = moved.rename(directory)
+            await until(lambda: not _has_disk_reason(peer), 31, 0.5)
+        await peer.leave()
+
+        peer = await town.start(1, data_dir=moved)
+        assert [peer.kv.get(key).value for key in ("early", "late")] == [b"1", b"2"]

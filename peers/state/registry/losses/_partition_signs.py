@@ -42,6 +42,8 @@ class PartitionSigns:
         self.partition = SuspectedPartition(living, self._is_sibling, self._has_quorum)
         # Set by a join without a quorum: this peer cannot know which members have returned.
         self._awaits_quorum = False
+        # As of the greeting: a predecessor that is declared dead later was not among the lost.
+        self._is_on_lost_host = False
 
     def member_changed(self, event: Event, now: float) -> None:
         """Handle an event of a member."""
@@ -81,7 +83,11 @@ class PartitionSigns:
 
     def inherit(self, event: Joined | LossInherited, now: float) -> bool:
         """Take over the suspicion that another peer reports; return whether there is one."""
-        if not event.lost or (isinstance(event, Joined) and self._has_ended(event.lost, now)):
+        if not event.lost:
+            return False
+        lost_hosts = {member.address[0] for member in self._silently_dead()}
+        self._is_on_lost_host = self._mesh.address[0] in lost_hosts
+        if isinstance(event, Joined) and self._has_ended(event.lost, now):
             return False
         dead = [each for each in self._members() if each.status is Status.DEAD]
         # A later death on evidence is that of a peer on this side.
@@ -120,7 +126,7 @@ class PartitionSigns:
         missing = votes.voters - votes.heard + self._count_confirmed_losses()
         # The greeting has counted this peer, so only another one's return leaves fewer missing.
         # But it could not count the vote that this peer takes over from a lost one on its host.
-        return missing < lost + self._is_on_lost_host()
+        return missing < lost + self._is_on_lost_host
 
     def _count_confirmed_losses(self) -> int:
         """Count the lost members that no longer vote, since they died before the partition."""
@@ -133,12 +139,9 @@ class PartitionSigns:
         """Count the peers that may have returned, and whose votes the greeting has missed."""
         since = self._mesh.clock.time(now) - _JUST_STARTED
         started = [each for each in self._members() if each.status.living and each.born > since]
-        if self._is_on_lost_host():
+        if self._is_on_lost_host:
             return 1 + len(started)
         return sum(not self._is_sibling(each.name) for each in started)  # those are only a reload
-
-    def _is_on_lost_host(self) -> bool:
-        return any(member.address[0] == self._mesh.address[0] for member in self._silently_dead())
 
     def _silently_dead(self) -> list[Member]:
         return list(filter(_is_silently_dead, self._members()))

@@ -168,6 +168,22 @@ def test_a_rolling_restart_keeps_loss_in_an_even_split(seed):
     assert healed == [f"{near}, {far}: o2"]
 
 
+@pytest.mark.parametrize("seed", sampled(range(24), in_ci=[2, 5]))
+def test_a_successor_keeps_loss_when_its_predecessor_is_declared_dead(seed):
+    """It joins before that death, and then takes over the vote that restores the quorum."""
+    near, far = [("a, b", "d, e"), ("a, b, c", "d, e, f")][seed // 12]
+    host, downtime = "bd"[seed % 2], seed // 2 % 3
+    disks = ["", " with disks"][seed // 6 % 2]
+    rows = [
+        f"a, e are the seeds; {near}, {far} form a mesh{disks}; {far} are cut off; 30 s pass",
+        f"{host} loses power; {downtime} s pass; {host} restarts under a new name; 15 s pass",
+        "the network heals; 10 s pass",
+    ]
+    everyone = ", ".join([near, far])
+    marked = [f"{everyone}: nothing [loss]"]
+    assert play(rows, seed=seed) == [marked, marked, [f"{everyone}: nothing"]], rows
+
+
 OVERLAPS = [
     "b, c are killed; 3 s pass; b, c restart",
     "c is killed; 5 s pass; b restarts; 5 s pass; c restarts",

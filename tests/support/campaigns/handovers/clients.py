@@ -158,6 +158,9 @@ class Clients:
                 await self._renew_or_register(entry)
             except (ConnectionError, NotFound):
                 pause = 1.0 if plan.fails_over else plan.period
+                if plan.kind == "reporting" and now() < entry.may_lack_until:
+                    # A new registration is `STARTING` until its first report, which was just lost.
+                    entry.may_start_until = now() + pause + SPREAD
 
     async def _renew_or_register(self, entry):
         with suppress(NotFound):

@@ -314,11 +314,11 @@ def _false_positives(
         "(FP-); sums over the grid, in percent of SWIM's.",
         why=(
             "As in the paper, the timeout of suspicions has nearly all of the effect, the buddy "
-            "system removes some 10 percent, and hardly any false death happens at a healthy "
+            "system has little, and hardly any false death happens at a healthy "
             "member (SWIM in the paper: 0.4 % of them). Where 1.5 or 3 percent remain in the "
-            "paper, none remain here: no block is longer than the longest timeout of 63 s, and a "
-            "released member reads all waiting packets in no time, while an agent that shares a "
-            "core with seven others "
+            "paper, almost none remain here: no block is longer than the longest timeout of 63 s, "
+            "and a released member reads all waiting packets in no time, while an agent that "
+            "shares a core with seven others "
             "can be blocked again before that. Local health has less effect here: it helps against "
             "blocks that are shorter than an extended probe (up to 9 s), and ours are longer. "
             "There are so few FP- that their percentages are due to chance."

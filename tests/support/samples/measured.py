@@ -3,7 +3,6 @@
 from pathlib import Path
 
 from virtual.http_wire import serve_lab
-from virtual.whole_peers import open_town
 
 from gossamer.gossip import Metric
 from gossamer.peers.fronts.prometheus import PrometheusMount
@@ -11,6 +10,7 @@ from gossamer.peers.model.regions import RegionInfo
 from gossamer.peers.runtime.encryption import write_key_file
 from gossamer.peers.runtime.peer._info import region_metrics
 from gossamer.peers.system.http import HttpFront
+from gossamer.testing import memory_mesh
 from samples.keys import key, ring
 
 
@@ -18,15 +18,15 @@ async def all_metrics(folder: Path) -> list[Metric]:
     """Return the metrics of a peer with all features, of a degraded one, and of used HTTP."""
     write_key_file(folder / "keys", ring(key(1)))
     front = HttpFront([PrometheusMount()])
-    async with open_town() as town:
-        whole = await town.start(
-            1,
+    # Not `open_town`, which needs pytest: the website is built without it.
+    async with memory_mesh(0, seed=1) as mesh:
+        whole = await mesh.start(
             http="127.0.0.1:0",
             dns="127.0.0.1:0",
             key_file=folder / "keys",
             services_dir=folder,
         )
-        lost = await town.start(2, join=["10.0.0.9:7940"])
+        lost = await mesh.start(join=["10.0.0.9:7940"])
         async with serve_lab(front.server(lost)) as lab:
             await lab.connect().get("/v1/sd/prometheus")
         of_regions = region_metrics([RegionInfo("us", rtt=0.1, age=0.0)])

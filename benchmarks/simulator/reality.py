@@ -219,12 +219,10 @@ def table(found: dict[int, tuple[Figures, Figures]]) -> str:
     for row, (label, factor, unit) in ROWS.items():
         cells = ""
         for real, simulated in found.values():
-            if real[row] and simulated[row]:
-                one, other = median(real[row]), median(simulated[row])
-                shown = (f"{value * factor:.3g} {unit}" for value in (one, other))
-                cells += f" {' | '.join(shown)} | {other / one:.2f} |"
-            else:
-                cells += " - | - | - |"
+            one, other = real[row], simulated[row]
+            for values in (one, other):
+                cells += f" {median(values) * factor:.3g} {unit} |" if values else " - |"
+            cells += f" {median(other) / median(one):.2f} |" if one and other else " - |"
         lines.append(f"| {label} |{cells}")
     return "\n".join([*lines, ""])
 

@@ -18,6 +18,7 @@ from gossamer import __version__
 pytestmark = [pytest.mark.processes, pytest.mark.long]
 
 _RELEASES = {
+    "76ba9c0c": "0.20.0",
     "e51d5ac8": "0.19.0",
     "fc73d974": "0.18.0",
     "04f9cde6": "0.17.0",

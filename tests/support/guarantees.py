@@ -19,7 +19,7 @@ _ORDERS = "mesh/test_small_worlds.py::test_no_order_of_events_breaks_a_promise"
 _ROLLING_UPGRADES = [
     "real/test_rolling_upgrade.py"
     f"::test_no_acknowledged_write_is_lost_by_an_upgrade_and_a_rollback[{commit}]"
-    for commit in ("6fc8d742", "e51d5ac8")
+    for commit in ("6fc8d742", "76ba9c0c")
 ]
 _WAYS_OF_RUNNING = [
     f"lab/test_ways.py::test_a_promise_holds_in_every_way[{promise}-{way}]"

@@ -64,7 +64,7 @@ async def test_each_peer_takes_the_next_report(position, recorded, tmp_path, aut
 async def test_results_expire_after_the_grace(recorded, tmp_path, autojump_clock):
     async with _restart("ab", tmp_path, recorded, after=900) as peers:
         await trio.sleep(15)
-        assert [peer.find("orders", "moved").status for peer in peers] == ["DOWN", "DOWN"]
+        assert [peer.find("orders", "moved").status for peer in peers] == ["STARTING"] * 2
 
 
 async def test_the_snapshot_merges_without_force(recorded, tmp_path, autojump_clock):

@@ -30,6 +30,7 @@ def test_each_peer_serves_as_consul_with_a_volume_and_a_grace(
         config = PeerConfig.from_env()
         assert {seed.target for seed in config.seeds} == COMPOSE["services"].keys()
         assert (config.fronts["consul"], config.restart_grace) == (("0.0.0.0:8500",), 60)
+        assert config.restart_signal == service.get("stop_signal", "SIGTERM")
         assert service["networks"]["default"]["aliases"] == ["consul"]
         assert (service["hostname"], service["volumes"]) == (name, [f"{name}:/var/lib/gossamer"])
         assert name in COMPOSE["volumes"]

@@ -133,6 +133,52 @@ def test_a_restart_grace_keeps_the_instances_that_return(peer, asked, granted, i
     assert_lasts(peer, granted, "verified", before=False)
 
 
+@pytest.mark.parametrize(
+    ("fields", "during", "after"),
+    [
+        ({}, "expected", None),
+        ({"ttl_ms": 90_000, "address": "127.0.0.1"}, "expected", "possible"),
+        ({"failing_by": "a"}, None, None),
+        ({"ttl_ms": 90_000, "source": "process"}, None, None),
+    ],
+    ids=["plain", "lease on the peer's host", "failing", "embedded"],
+)
+def test_a_declared_restart_keeps_calls_until_its_grace_ends(peer, fields, during, after):
+    peer.put("a", record(**{"source": "http"} | fields))
+    peer.write("a", {RESTART_GRACE: encode([FORM, 20_000, True])})
+    assert peer.shown("handover") is None
+    peer.leave("a")
+    assert peer.shown("verified") is False
+    assert_lasts(peer, 20, "handover", during, after)
+
+
+@pytest.mark.parametrize(
+    ("items", "handover"), [([], None), ([False], None), ([1], None), ([True, "new"], "expected")]
+)
+def test_only_the_third_item_declares_a_restart(peer, items, handover):
+    peer.put("a", record(source="http"))
+    peer.write("a", {RESTART_GRACE: encode([FORM, 20_000, True])})
+    peer.write("a", {RESTART_GRACE: encode([FORM, 20_000, *items])})
+    peer.leave("a")
+    assert peer.shown("verified", "handover") == (False, handover)
+
+
+def test_a_permanent_instance_keeps_its_calls_until_another_peer_holds_it(peer):
+    peer.put("a", record(source="http", held_since=ms(START)))
+    peer.write("a", {RESTART_GRACE: encode([FORM, 20_000, True])})
+    peer.leave("a")
+    assert peer.shown("verified", "handover") == (False, "expected")
+    peer.run(10)
+    assert peer.shown("verified", "handover") == (True, None)
+
+
+def test_a_lease_ends_at_its_ttl_in_a_declared_restart(peer):
+    peer.put("a", record(source="http", ttl_ms=10_000))
+    peer.write("a", {RESTART_GRACE: encode([FORM, 30_000, True])})
+    peer.leave("a")
+    assert_lasts(peer, 10, "verified", before=False)
+
+
 def test_a_withdrawn_restart_grace_keeps_nothing(peer):
     peer.write("a", encoded(record(source="http")) | {RESTART_GRACE: encode([FORM, 20_000])})
     peer.write("a", {RESTART_GRACE: None})

@@ -11,14 +11,18 @@ from collections import defaultdict
 from functools import cache
 from itertools import dropwhile
 
+import click
+
 from .players import PlayFailed, with_progress
 from .story_facts import facts_of
 from .story_generator import generate, is_possible
 
 _NETWORK_SEEDS = 1, 2, 3
 _EVENT = re.compile(
-    r"cut off|cut ends|restart|new name|empty disk|starts|killed|power|gracefully|min pass|slow"
-    r"|frozen|broken|healthy|heartbeat|deregisters|weight|undrains|drains|accept-loss|cas|deletes"
+    r"cut off|cut ends|for a restart|restart|new name|empty disk|starts|killed|power|gracefully"
+    r"|min pass|slow|frozen|broken|healthy|heartbeat|deregisters|weight|undrains|drains|accept-loss"
+    r"|cas|deletes|only send|only receive|TCP|stall|pauses|reports|in turn|keeps writing"
+    r"|for o\d"
 )
 
 
@@ -26,7 +30,7 @@ def compare_stories(players, seeds):
     """Yield the paragraphs of the report."""
     seeds_by_kind, outcomes = defaultdict(list), defaultdict(list)
     for seed in with_progress(seeds):
-        comparison = StoryComparison(players)
+        comparison = StoryComparison(players, f"story {seed}")
         try:
             for rows in comparison.differences(tuple(generate(seed))):
                 kind = comparison.kind(rows)
@@ -47,7 +51,8 @@ def compare_stories(players, seeds):
 class StoryComparison:
     """One story and its shorter forms, each a tuple of rows."""
 
-    def __init__(self, players):
+    def __init__(self, players, name="a story"):
+        self._name = name
         self._play = cache(lambda rows, seed: players.call(facts_of, rows, seed))
         self.outcome = "equal"
 
@@ -68,6 +73,9 @@ class StoryComparison:
             reported &= found
             if found and not reported:
                 self.outcome, reported = "different", set(found)
+                # Shrinking can take a minute.
+                summary = f"{', '.join(sorted(found))} after '{rows[length - 1]}'"
+                click.echo(f"(shrinking {self._name}: {summary})", err=True)
                 yield self._shrink(rows[:length], found)
 
     def _changes(self, rows, seed=_NETWORK_SEEDS[0]):

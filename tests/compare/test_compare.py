@@ -1,13 +1,16 @@
 """`make compare` works; what it prints about two real commits needs judgment."""
 
+import re
 import subprocess
 import sys
 
 import pytest
+from stories.stages import MeshStage
 
 from .players import ROOT, PlayFailed, open_players
 from .story_differences import StoryComparison, compare_stories
 from .story_facts import facts_of
+from .story_generator import THEMES, generate
 from .world_differences import compare_worlds
 from .world_generator import World
 
@@ -20,6 +23,34 @@ _STORY = (
     "b restarts",
     "a drains o1",
 )
+# Rows, and the facts that follow them.
+_SITUATIONS = {
+    "heartbeats fail over": (
+        "a registers o1, TTL 12 s; o1 sends heartbeats to a or b; a is killed; 30 s pass",
+        "1 s pass",
+        {"c": "o1"},
+    ),
+    "a key ends with a frozen service": (
+        "a registers o1, TTL 12 s; o1 sends heartbeats to a; b writes k=1 for o1; b writes x=1",
+        "o1 is frozen; 20 s pass; o1 is healthy; 6 s pass",
+        {"call": "error: NotFound in heartbeats of o1", "c": "x=1"},
+    ),
+    "reports": (
+        "a, b register o1, 2 TTL checks of 12 s; b, c register o2, 1 TTL check of 12 s",
+        "o1 reports to b; o2 reports to b and c in turn; o1 is broken; 20 s pass",
+        "1 s pass",
+        {"a": "o1 DOWN, o2"},
+    ),
+    "steady writes": (
+        "a keeps writing y; c is cut off; 30 s pass",
+        {"b": "y current", "c": "y stale, [loss]"},
+    ),
+    "a one-way cut": (
+        "c can only receive; c registers o1; a registers o2",
+        {"b": "o2", "c": "o1, o2"},
+    ),
+    "stalls": ("a stalls for 1 s in every 2 s; 20 s pass", {"a": "[overloaded]", "b": ""}),
+}
 
 
 class Planted:
@@ -70,6 +101,22 @@ def test_a_watch_sees_what_happens_within_a_row():
     assert facts == [["o1"], ["o1", "o1 briefly missing"], ["o1"]]
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("name", _SITUATIONS)
+def test_a_step_has_its_effect(name):
+    """A step without an effect makes all commits look equal."""
+    *rows, expected = _SITUATIONS[name]
+    facts = facts_of(["a, b, c form a mesh with disks", *rows], 1)[-1]
+    assert {host: ", ".join(facts.get(host, ())) for host in expected} == expected
+
+
+def test_generated_stories_have_only_known_steps():
+    patterns = [step.__doc__ for name, step in vars(MeshStage).items() if name.startswith("step_")]
+    for seed in range(10 * len(THEMES)):
+        for step in "; ".join(generate(seed)).split("; "):
+            assert sum(bool(re.fullmatch(pattern, step)) for pattern in patterns) == 1, step
+
+
 def test_a_difference_is_shrunk_to_the_rows_that_it_needs():
     comparison = StoryComparison(marked_after("cut off", "restarts"))
     [rows] = comparison.differences(_STORY)
@@ -89,9 +136,11 @@ def test_a_difference_that_depends_on_timing_is_only_counted():
 
 
 def test_equal_kinds_are_printed_once():
-    example, summary = compare_stories(marked_after("cut off"), range(0, 15, 5))
+    seeds = range(0, 3 * len(THEMES), len(THEMES))
+    example, summary = compare_stories(marked_after("cut off"), seeds)
     assert example.startswith("Kind 1, story 0:")
-    assert summary.endswith("3 different\n  kind 1: +[loss] after cut off; in 0, 5, 10")
+    examples = ", ".join(map(str, seeds))
+    assert summary.endswith(f"3 different\n  kind 1: +[loss] after cut off; in {examples}")
 
 
 def test_single_worlds_and_whole_families_are_judged_apart():

@@ -49,6 +49,14 @@ def test_a_key_ends_with_its_instance(mesh: InstantMesh) -> None:
     assert len({peer.gossip.root for peer in mesh.peers.values()}) == 1
 
 
+def test_the_history_has_the_deletion_of_a_hidden_value(mesh: InstantMesh) -> None:
+    mesh["a"].registry.deregister("orders", "one", mesh.now)
+    mesh.spread()
+    assert not mesh["c"].kv.delete("worker", now=mesh.now)
+    mesh.spread()
+    assert [version.is_deleted for version in mesh["d"].kv.history("worker")] == [True, False]
+
+
 @pytest.mark.long
 def test_an_instance_that_comes_later_is_another_one(mesh: InstantMesh) -> None:
     """A renewed registration is the same instance, even with other fields.

@@ -5,11 +5,15 @@ from typing import Any
 
 import pytest
 from virtual.instant_mesh import InstantMesh, InstantPeer
+from virtual.registry_bench import RegistryBench, record
+from virtual.scripted_core import stamp
 
 from gossamer.gossip import encode
-from gossamer.peers.model import TAIL_BYTES, BadInput, Instance, NotFound, Registration
+from gossamer.peers.model import TAIL_BYTES, BadInput, CheckState, Instance, NotFound, Registration
+from gossamer.peers.state.records import StatusReport
 from gossamer.peers.state.records._record_format import decode_record, encode_record
 from gossamer.peers.state.registry import Registry
+from gossamer.peers.state.registry.entries import with_report
 
 
 def report(peer: InstantPeer, status: str, output: str | None = None) -> Instance:
@@ -329,3 +333,28 @@ def test_the_source_of_a_registration_is_known_everywhere(mesh: InstantMesh) -> 
         assert (found.source, found.owner) == ("kubernetes", "c")
     with pytest.raises(BadInput, match="source"):
         mesh["b"].registry.register(Registration(service="x", port=1, source=""), mesh.now)
+
+
+def checked(status: str, registered_at: float, reported_at: float, **fields: Any):
+    """Return a record whose status is the result of an HTTP check, unless it is out of service."""
+    result = "critical" if status == "DOWN" else "passing"
+    registered = record(registered_at, **{"checks": (CheckState("http", result),), **fields})
+    return with_report(registered, StatusReport(stamp(reported_at), status, ""))
+
+
+@pytest.mark.parametrize(
+    ("at_owner", "at_spare", "fields_of_spare", "expected"),
+    [
+        ("UP", "DOWN", {}, "UP"),
+        ("DOWN", "UP", {}, "DOWN"),
+        # No check decides these, so the later report counts.
+        ("UP", "DOWN", {"checks": ()}, "DOWN"),
+        ("UP", "OUT_OF_SERVICE", {}, "OUT_OF_SERVICE"),
+        ("OUT_OF_SERVICE", "UP", {}, "UP"),
+    ],
+)
+def test_the_later_results_of_a_spare_do_not_count(at_owner, at_spare, fields_of_spare, expected):
+    bench = RegistryBench()
+    bench.put("a", checked(at_owner, registered_at=-50, reported_at=-40))
+    bench.put("b", checked(at_spare, registered_at=-100, reported_at=-10, **fields_of_spare))
+    assert (bench.shown().owner, bench.shown().status) == ("a", expected)

@@ -51,7 +51,6 @@ from ._namespaces import NamespaceNames as NamespaceNames
 from ._openapi import describe as describe
 from ._pacing import Pacer as Pacer, take_turn as take_turn
 from ._parsing import (
-    expect_nothing as expect_nothing,
     parse_query as parse_query,
     read_flag as read_flag,
     read_object as read_object,

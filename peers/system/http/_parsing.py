@@ -155,12 +155,6 @@ def read_object(request: Request, known: tuple[str, ...]) -> dict[str, object]:
     return found
 
 
-def expect_nothing(request: Request) -> None:
-    """Raise 400 for a request with a query or a body, where a route uses neither."""
-    parse_query(request.query, ())
-    read_object(request, ())
-
-
 def parse_json(body: bytes) -> object:
     """Return the value in a body; raises 400, or 413 for more than `JSON_VALUES` values."""
     if len(body) > 2 * JSON_VALUES and _has_too_many_values(body):

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, strategies as st
 from samples.balanced import instance, lookup
 
-from gossamer.peers.balancing.policies import Chooser, PolicyName, name_slip
+from gossamer.peers.balancing.policies import Chooser, PolicyName, explain_unknown
 from gossamer.peers.model import (
     UNFILTERED,
     BadInput,
@@ -61,7 +61,7 @@ def test_a_name_with_one_wrong_letter_is_understood(asked: str, meant: str | Non
     """The error for an unknown service suggests the right name."""
     known = {"payments", "payments-1", "bay"}.__contains__
     error = NoInstanceError("none")
-    found = name_slip(error, Lookup(asked), UNFILTERED, known)
+    found = explain_unknown(error, Lookup(asked), UNFILTERED, known, None)
     assert (found is error) if meant is None else str(found).endswith(f"did you mean {meant}?")
 
 

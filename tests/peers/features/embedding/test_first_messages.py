@@ -1,18 +1,22 @@
 """The first error of a caller names the cause and the remedy."""
 
 import asyncio
+import random
 
 import pytest
 import trio
 from real.ports import free_address
 from real.processes import eventually
+from virtual.web_servers import Server, open_server_town
 from virtual.whole_peers import open_town
 
 from gossamer import NoInstanceError, PeerConfig, WaitTimeout, run_in_thread
 from gossamer.balance import Balancer
 from gossamer.client import AsyncClient, Client, attach
 from gossamer.contrib.asgi import lifespan
+from gossamer.peers.runtime import offline
 from gossamer.peers.sdk.client import _peer_connection
+from gossamer.peers.sdk.contrib.server_peer import ProcessPeers
 
 
 async def choose_async(http):
@@ -59,6 +63,63 @@ def test_a_wait_says_why_the_peer_has_not_joined():
             peer.joined(timeout=0.01)
 
 
+@pytest.mark.long
+@pytest.mark.sockets
+def test_each_embedded_handle_without_seeds_says_so():
+    expected = "this peer has no seeds, and has met no other: .* join=; otherwise"
+    with run_in_thread(PeerConfig(bind="127.0.0.1:0")) as peer:
+        for handle in (peer, ProcessPeers(peer).handle):
+            with pytest.raises(WaitTimeout, match=expected):
+                handle.wait_for("orders", timeout=0.01)
+            with pytest.raises(NoInstanceError, match=expected):
+                handle.choose("orders")
+            with pytest.raises(NoInstanceError, match=expected), Balancer(handle, "orders").call():
+                pass
+
+
+def error_of(peer, service="orders"):
+    with pytest.raises(NoInstanceError) as error:
+        peer.choose(service)
+    return str(error.value).partition("can be chosen: ")[2]
+
+
+@pytest.mark.parametrize(
+    ("settings", "beginning"),
+    [
+        ({}, "this peer has no seeds, and has met no other: if its mesh runs"),
+        ({"join": ["10.0.0.1:7940"]}, "this peer has met no other: if its mesh runs"),
+        (
+            {"join": PeerConfig.local().join, "bind": "127.0.0.1:7940", "ip": "127.0.0.1"},
+            "this peer has met no other, and PeerConfig.local() looks only on this machine",
+        ),
+    ],
+)
+async def test_a_peer_that_has_met_nobody_names_join(settings, beginning, autojump_clock):
+    async with open_town() as town:
+        peer = await town.start(1, **settings)
+        await trio.sleep(30)
+        assert error_of(peer).startswith(beginning)
+        peer.register("orders", port=80, status="DOWN")
+        assert error_of(peer).startswith("1 instance is DOWN")
+        assert error_of(peer, "ordres") == "did you mean orders?"
+
+
+async def test_a_server_has_met_nobody_until_it_meets_more_than_its_own_peers(autojump_clock):
+    async with open_server_town() as town:
+        server = await Server(town, 1, [], random.Random(1)).start(workers=1)
+        assert all("has no seeds" in error_of(peer) for peer in server.peers)
+        other = await town.start(2, join=["10.0.0.1:7941"])
+        await trio.sleep(3)
+        await other.leave()
+        assert all(error_of(peer).startswith("check the name") for peer in server.peers)
+
+
+async def test_an_offline_peer_is_not_told_to_join(autojump_clock, monkeypatch):
+    monkeypatch.setattr(offline, "_is_on", True)
+    async with open_town() as town:
+        assert error_of(await town.start(1)).startswith("check the name")
+
+
 async def test_an_error_counts_the_statuses_of_the_instances_that_fit(autojump_clock):
     async with open_town() as town:
         peer = await town.start(1)
@@ -75,6 +136,7 @@ async def test_an_error_counts_the_statuses_of_the_instances_that_fit(autojump_c
     ("seed", "remedy"),
     [
         ("10.0.0.1", "web helpers listen from 7941"),
+        ("10.0.0.1", "; check that a peer runs there, or add"),
         ("10.0.0.1:7950", "check that a peer runs at the seed's port"),
         ("10.0.0.9:7941", "open port 7941 for TCP and UDP"),
     ],

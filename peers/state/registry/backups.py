@@ -45,10 +45,10 @@ from gossamer.peers.state.registry.entries import (
     plain,
     report_tail,
     with_override,
+    with_owner,
     with_report,
 )
 from gossamer.peers.state.registry.ownership import on_trial
-from gossamer.peers.state.registry.writes import with_owner
 
 from ._turns import Turns
 from ._wiring import RegistryObjects

@@ -25,6 +25,7 @@ from gossamer.peers.state.registry.entries import (
     registration_stamp,
     removal_tail,
     with_override,
+    with_zone,
 )
 from gossamer.peers.state.registry.lookups import PackedInstance, Shown, unpacked
 from gossamer.peers.state.registry.writes import read_registration
@@ -102,6 +103,7 @@ class ExpiredLeases:
         subject, record = read_registration(
             wanted, address=self._objects.home.address, zone=None, time_ms=self._clock.time(now)
         )
+        record = with_zone(record, record.zone, self._own.zones.supplier_of(expired))
         withdrawal = self._tombstones.withdrawal(subject, record.place)
         ended = max(registration_stamp(expired), withdrawal.stamp if withdrawal else 0)
         record = replace(record, stamp=takeover_stamp(ended, 0))

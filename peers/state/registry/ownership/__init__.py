@@ -23,7 +23,6 @@ An `OwnChange` describes what happened to an owned instance without a call; pass
 from ._address_contests import AddressContests as AddressContests
 from ._check_ownership import CheckOwnership as CheckOwnership
 from ._failing_marks import FailingMarks as FailingMarks
-from ._inherited_zones import with_zone_of as with_zone_of
 from ._leases import ForwardedHeartbeats as ForwardedHeartbeats
 from ._own_changes import (
     Contested as Contested,

@@ -19,6 +19,7 @@ from gossamer.peers.state.registry.entries import (
     expiry_tail,
     removal_tail,
     shown_until,
+    with_supplier,
 )
 from gossamer.peers.state.registry.ownership import Lapsed, Notify, OwnRecords, Rivals
 from gossamer.peers.state.registry.view import RegistryView
@@ -80,7 +81,7 @@ class LeaseExpiry:
         before = None if mine is None else self._owner_before(subject, mine)
         if mine is not None and before is not None:
             lapsed_ms = self._own.leases.renewed_ms(subject)
-            tail = expiry_tail(subject, mine, lapsed_ms)
+            tail = expiry_tail(subject, with_supplier(mine, self._me), lapsed_ms)
             tail = tail or removal_tail(mine.place, lapsed_ms=lapsed_ms)
             try:
                 self._remote_ops.write(

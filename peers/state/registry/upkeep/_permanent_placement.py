@@ -50,6 +50,7 @@ from gossamer.peers.state.registry.entries import (
     decode_remote_op,
     rank,
     with_override,
+    with_owner,
     with_report,
 )
 from gossamer.peers.state.registry.ownership import (
@@ -62,7 +63,6 @@ from gossamer.peers.state.registry.ownership import (
     on_trial,
 )
 from gossamer.peers.state.registry.view import RegistryView
-from gossamer.peers.state.registry.writes import with_owner
 
 # In seconds: the wait of the first peer in the succession.
 _FIRST = 0.25
@@ -182,7 +182,7 @@ class PermanentInstances:
         if not record.permanent:
             return
         if owner != self._me:
-            self._view.keep_orphan(subject, record, now)
+            self._view.keep_orphan(subject, with_owner(record, owner, NO_PEER), now)
         if self._remembered_for < age < inf:
             self._old[subject] = max(record.stamp, self._old.get(subject, 0))
 

@@ -26,11 +26,11 @@ from gossamer.peers.state.registry.entries import (
     OwnerStatus,
     keep_own_override,
     shown_until,
+    with_owner,
     with_report,
 )
 from gossamer.peers.state.registry.ownership import Contested, Notify, OwnChange, OwnRecords
 from gossamer.peers.state.registry.view import RegistryView
-from gossamer.peers.state.registry.writes import with_owner
 
 
 class SourceStates(dict[tuple[str, str], SourceState]):

@@ -20,7 +20,7 @@ from virtual.registry_bench import (
 
 from gossamer.gossip import LeasesRenewed, TimeStepped
 from gossamer.peers.state.registry import Lapsed
-from gossamer.peers.state.registry.entries import RemoteOpKind
+from gossamer.peers.state.registry.entries import RemoteOpKind, with_supplier
 from gossamer.peers.state.registry.ownership._leases import mark_of
 
 TTL = 10
@@ -61,7 +61,7 @@ def _register(*records):
 )
 def test_a_lease_waits_for_its_standbys_and_then_ends_their_records(others, lifetime, informed):
     bench = _register(*others)
-    mine = bench.mine()
+    mine = with_supplier(bench.mine(), "me")
     assert _lifetime(bench) == lifetime
     op = bench.remote_op()
     assert (op and (op.owner, op.expired, op.lapsed_ms)) == (informed and (informed, mine, ms(0)))
@@ -357,7 +357,7 @@ def test_a_live_owner_gets_the_later_values_of_a_lease_that_ended_elsewhere(last
         bench.withdraw("c", other)
     bench.put("a", _lease())
     op = _reminder(bench)
-    assert (op and (op.owner, op.expired)) == (("a", last) if is_sent else None)
+    assert (op and (op.owner, op.expired)) == (("a", with_supplier(last, "b")) if is_sent else None)
 
 
 @pytest.mark.parametrize(

@@ -22,7 +22,7 @@ def test_a_permanent_record_copies_only_a_plain_one(standby_kind, latest_kind):
 
 def test_a_standby_keeps_its_stamp_below_the_latest_and_its_own_override():
     mine = record(40, source="http", override=DOWN, override_stamp=7, guest=True)
-    copy = with_values_of(mine, record(50, weight=2), "me")
+    copy = with_values_of(mine, record(50, weight=2), "b", "me")
     assert (copy.weight, copy.stamp) == (2, stamp(50) - 1)
     assert (copy.source, copy.guest, copy.override, copy.override_stamp) == ("http", True, DOWN, 7)
 
@@ -35,6 +35,10 @@ def test_a_standby_keeps_its_stamp_below_the_latest_and_its_own_override():
         ({"lives_with": "b"}, {}, "lives_with", "b"),
         ({"lives_with": "b"}, {"ttl_ms": 5000}, "lives_with", ""),
         ({"lives_with": "b", "ttl_ms": 5000}, {"ttl_ms": 5000}, "lives_with", "b"),
+        ({}, {}, "zone_supplier", "b"),
+        ({"zone": "z1", "zone_from": "me"}, {"zone_from": "c"}, "zone_supplier", "c"),
+        ({"held_since": 1, "trial": [7]}, {}, "trial", (7,)),
+        ({}, {"held_since": 1, "trial": [7]}, "trial", ()),
         ({}, {"outdated_by": "me"}, "standing_at", Standing.CURRENT),
         ({"outdated_by": "me"}, {}, "standing_at", Standing.OUTDATED),
         ({"outdated_by": "me", "is_standby": True}, {}, "standing_at", Standing.STANDBY),
@@ -43,5 +47,5 @@ def test_a_standby_keeps_its_stamp_below_the_latest_and_its_own_override():
     ],
 )
 def test_what_a_standby_knows_better_survives_the_copy(mine, theirs, read, expected):
-    value = getattr(with_values_of(record(40, **mine), record(50, **theirs), "me"), read)
+    value = getattr(with_values_of(record(40, **mine), record(50, **theirs), "b", "me"), read)
     assert (value("me") if callable(value) else value) == expected

@@ -324,6 +324,34 @@ def test_no_reminder_is_written_if_another_peer_was_first():
     assert _reminder(bench) is None
 
 
+def _with_two_reminders():
+    """Return a bench with room for one reminder: `c` has it, and `a` needs another."""
+    bench = RegistryBench(overrides=1)
+    for name, owner in (("one", "c"), ("two", "a")):
+        bench.put("b", removal(-50, owner), id=name)
+        bench.withdraw("b", removal(-50, owner), id=name)
+    bench.put("c", record())
+    assert _reminder(bench)
+    bench.put("a", record(), id="two")
+    return bench
+
+
+@pytest.mark.parametrize(("absent", "dropped"), [("", 0), ("a", 0), ("ac", 0), ("c", 1)])
+def test_only_a_live_owners_reminder_displaces_only_an_absent_ones(absent, dropped):
+    bench = _with_two_reminders()
+    for name in absent:
+        bench.fail(name)
+    bench.run(60)
+    assert (bool(bench.remote_op("two")), bench.count("overrides_dropped")) == (dropped, dropped)
+
+
+def test_a_reminder_for_a_live_owner_takes_the_next_room():
+    bench = _with_two_reminders()
+    bench.run(60)
+    bench.withdraw("c", record())
+    assert bench.seconds_until(lambda: bench.remote_op("two")) <= 0.5
+
+
 def test_a_full_peer_counts_the_reminder_that_it_cannot_write():
     bench = _after(removal(-50, "a"))
     bench.fill()

@@ -663,6 +663,26 @@ def test_the_small_record_of_an_absent_owner_is_ended_only_for_old_peers(old):
     assert bool(bench.remote_op()) == bool(old)
 
 
+def test_the_removals_of_small_records_wait_for_room():
+    bench = RegistryBench(overrides=1)
+    bench.make_old("a")
+    for name in ("one", "two"):
+        bench.put("a", record(ttl=60), id=name)
+        bench.register(name, metadata=LARGE)
+    assert (bool(bench.remote_op()), bench.remote_op("two")) == (True, None)
+    bench.withdraw("a", record())
+    bench.put("b", record(), id="other")
+    assert bench.remote_op("two")
+
+
+def test_own_writes_do_not_count_against_an_instance_that_waits():
+    bench = RegistryBench(joined=False)
+    bench.resume(record(lives_with="a"))
+    for _ in range(200):
+        bench.handle(PartChanged("me", ()))  # as for each key; the bench raises what is set aside
+    assert bench.mine()
+
+
 def test_a_large_edit_does_not_end_the_record_that_it_lives_with():
     bench = RegistryBench()
     bench.make_old("a")

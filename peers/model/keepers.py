@@ -13,7 +13,7 @@ from gossamer.gossip import is_generated_name
 WORKERS_QUERY = "gossamer.workers"
 """The query to which a keeper responds with the names of its workers' peers."""
 
-_NAME = re.compile(r"(.+?)-keeper-.+-[0-9a-f]{6}")
+_NAME = re.compile(r"(.+?)-keeper-(.+)-[0-9a-f]{6}")
 # With these, a name stays within the 128 bytes of a member's name.
 _SERVER_BYTES = 80
 _SERVICE_BYTES = 32
@@ -30,6 +30,12 @@ def server_of(member: str) -> str | None:
     """Return the name of the server whose keeper a member is; None for other members."""
     match = _NAME.fullmatch(member)
     return match[1] if match else None
+
+
+def service_of(member: str) -> str | None:
+    """Return the beginning of the service's name in that of its keeper; None for other members."""
+    match = _NAME.fullmatch(member)
+    return match[2] if match else None
 
 
 def is_name_of_one_run(member: str) -> bool:

@@ -9,13 +9,16 @@ from real.browser import send, violations
 from real.needed import only_all
 
 Members = list[dict[str, Any]]
-Show = Callable[[Members], None]
+Show = Callable[..., None]
 ODD = '<b>"a/b" 100% שלום'
 
 
 @pytest.fixture
 def show(page: Page, demo: str) -> Show:
-    """Return a function that gives the page these members, of which the first is its peer."""
+    """Return a function that gives the page these members, of which the first is its peer.
+
+    It waits for their marks, or for those of `drawn`.
+    """
     answer = send(f"{demo}/v1/overview", "GET")
     info, rows = answer["info"], answer["members"]
     info["reasons"] = []
@@ -25,12 +28,12 @@ def show(page: Page, demo: str) -> Show:
     page.emulate_media(reduced_motion="reduce")
     page.goto(f"{demo}/#/mesh")
 
-    def change(members: Members) -> None:
+    def change(members: Members, drawn: Members | None = None) -> None:
         rows["changed"] = [real | each for each in members]
         rows["changed"][0]["name"] = info["name"]
         page.evaluate("import('./dashboard/state/mesh.js').then((mesh) => void mesh.refresh())")
-        expect(page.locator(".mesh-member")).to_have_count(len(members))
-        dead = sum(each["status"] == "dead" for each in members)
+        expect(page.locator(".mesh-member")).to_have_count(len(drawn or members))
+        dead = sum(each["status"] == "dead" for each in drawn or members)
         expect(page.locator(".mesh-member[data-state=dead]")).to_have_count(dead)
 
     return change
@@ -81,6 +84,32 @@ def test_a_partition_through_zones_has_two_sides(page: Page, show: Show) -> None
     show(mesh(12))
     expect(page.locator(".mesh-legend")).to_contain_text("Partition healed: 6 are back")
     expect(page.locator(".mesh-rift")).to_have_count(0)
+
+
+def test_an_earlier_death_is_on_neither_side(page: Page, show: Show) -> None:
+    members = mesh(6, lost=lambda n: n >= 2)
+    members[5]["cut_off"] = False
+    show(members, drawn=members[:5])
+    expect(page.locator(".mesh-rift text")).to_have_text(["This side: 2", "Partition: 3 cut off"])
+
+
+def test_a_web_server_is_one_mark_and_one_row(page: Page, demo: str, show: Show) -> None:
+    """A worker with another status has its own."""
+    members = mesh(7, zones=0)
+    members[6]["status"] = "dead"
+    for member in members[1:]:
+        role = "keeper" if member is members[2] else "worker"
+        member["server"] = {"id": "0a0b0c0d", "name": "web-1", "service": "orders", "role": role}
+    show(members, drawn=[members[0], members[2], members[6]])
+    expect(page.locator("[data-member=m2]")).to_have_accessible_name(
+        "web-1, runs orders, 4 workers, in sync"
+    )
+    expect(page.locator(".mesh-zone .total")).to_have_text("7")
+    page.goto(f"{demo}/#/members")
+    expect(page.locator("tbody")).to_have_count(3)
+    expect(page.locator("tbody", has_text="web-1")).to_contain_text("(orders, 4 workers)")
+    page.get_by_role("link", name="web-1").click()
+    expect(page.locator("tbody")).to_have_count(6)
 
 
 @only_all

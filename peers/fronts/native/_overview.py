@@ -12,7 +12,7 @@ from collections.abc import Callable, Hashable, Iterator
 from contextlib import closing
 from functools import partial
 from math import inf
-from typing import Annotated, NotRequired, Protocol, TypedDict, cast
+from typing import Annotated, Literal, NotRequired, Protocol, TypedDict, cast
 
 import trio
 
@@ -27,7 +27,7 @@ from gossamer.peers.model import (
     one_name,
 )
 from gossamer.peers.model.api import BoundedMap, Catalog, Operator, unguarded
-from gossamer.peers.model.keepers import server_of
+from gossamer.peers.model.keepers import server_of, service_of
 from gossamer.peers.system.http import (
     Answer,
     Contract,
@@ -57,6 +57,15 @@ _ANSWERS = 4
 _SLICE = 200
 
 
+class WebServerJson(TypedDict):
+    """The web server to which a member belongs."""
+
+    id: Annotated[str, "The same for its workers and its keeper."]
+    name: str
+    service: Annotated[str | None, "As in its keeper's name; null without a keeper."]
+    role: Literal["worker", "keeper"]
+
+
 class OverviewMemberJson(MemberJson):
     """A member; its `root` is null while it is that of this peer."""
 
@@ -66,6 +75,7 @@ class OverviewMemberJson(MemberJson):
     services: NotRequired[
         Annotated[list[str], "If its name is generated: the first few services that it runs."]
     ]
+    server: NotRequired[WebServerJson]
 
 
 class OverviewServiceJson(SummaryJson):
@@ -237,25 +247,29 @@ class View:
         readable: set[str],
     ) -> Iterator[None]:
         server_number = cast(_WebServers, unguarded(self._catalog))._server_number
+        # Of several keepers of a server, the one that has its instances counts.
         keepers = {
             server: member.name
-            for member in members
-            if member.instances and server_of(member.name)
-            if (server := server_number(member.name))
+            for member in sorted(members, key=lambda member: member.instances > 0)
+            if server_of(member.name) and (server := server_number(member.name))
         }
         for number, each in enumerate(members, 1):
             in_sync, is_cut_off = each.name in synced, each.name in cut_off
-            services = self._services_at(each.name, keepers.get(server_number(each.name)), readable)
+            keeper = keepers.get(server := server_number(each.name))
+            services = self._services_at(each.name, keeper, readable)
+            labels: dict[str, object] = {"services": services} if services else {}
+            if server:
+                labels["server"] = _web_server(server, each.name, keeper)
             # Times are converted from a monotonic clock, so their last digits wander.
             state = (
                 each.address, each.status, each.incarnation, each.epoch, each.zone, each.instances,
                 each.path, each.path_way, each.conflict, each.rtt, each.version,
-                each.drains, each.drained, each.settled, services,
+                each.drains, each.drained, each.settled, labels,
                 each.maintenance, in_sync or each.root, round(each.since or 0), is_cut_off,
                 each.clock_offset is None or round(each.clock_offset, 1), failing[each.name],
             )  # fmt: skip
             show = partial(
-                _member, each, failing[each.name], services, in_sync=in_sync, cut_off=is_cut_off
+                _member, each, failing[each.name], labels, in_sync=in_sync, cut_off=is_cut_off
             )
             try:
                 self._members.put(each.name, state, self._version, show)
@@ -296,12 +310,20 @@ class View:
 
 
 def _member(
-    member: MemberInfo, failing: int, services: list[str], *, in_sync: bool, cut_off: bool
+    member: MemberInfo, failing: int, labels: dict[str, object], *, in_sync: bool, cut_off: bool
 ) -> object:
-    shown = {**member.to_json(), "root": None if in_sync else member.root}
-    if services:
-        shown["services"] = services
+    shown = {**member.to_json(), "root": None if in_sync else member.root, **labels}
     return {**shown, "in_sync": in_sync, "cut_off": cut_off, "failing": failing}
+
+
+def _web_server(number: int, member: str, keeper: str | None) -> WebServerJson:
+    host = member.rpartition("-")[0] if is_generated_name(member) else member
+    return {
+        "id": f"{number:08x}",
+        "name": server_of(keeper or "") or host,
+        "service": service_of(keeper or ""),
+        "role": "keeper" if server_of(member) else "worker",
+    }
 
 
 def _service(service: ServiceSummary) -> object:

@@ -2,7 +2,7 @@
 
 import { html, useMemo } from "../vendor/htm-preact.js";
 import { link, useQuery } from "../state/address.js";
-import { standing, STANDINGS } from "../state/members.js";
+import { byServer, standing, STANDINGS, titleOf, workersOf } from "../state/members.js";
 import { inOrder } from "../state/order.js";
 import { Age, Status, useClock, useMesh } from "../parts/common.js";
 import { Choice, Filters, Search } from "../parts/filters.js";
@@ -17,7 +17,7 @@ function toRow(member, info) {
   const release = releaseOf(member);
   const said = remarks(member);
   const states = new Set([!member.settled && member.status, state === "new" ? "alive" : state, (member.maintenance || member.drains?.length > 0) && "maintenance"]);
-  const words = [member.name, member.services, member.address, member.zone, release, member.status, text, said].join("\n").toLowerCase();
+  const words = [member.name, member.server?.id, member.services, member.address, member.zone, release, member.status, text, said].join("\n").toLowerCase();
   // Among those in sync, one with a remark or a failing instance comes first.
   const rank = WORST_FIRST.indexOf(kind === "good" ? "synced" : state) - (said || member.failing ? 0.5 : 0);
   return { member, kind, text, release, said, states, words, rank };
@@ -32,6 +32,13 @@ function matching(rows, { q = "", status, zone, release }) {
       (!release || row.release === release) &&
       words.every((word) => row.words.includes(word)),
   );
+}
+
+/** Return the rows with one for each web server, as far as its members have the same release and remarks. */
+function grouped(rows, info) {
+  const plain = new Map(rows.map((row) => [row.member, row]));
+  const state = (member) => [plain.get(member).release, plain.get(member).said];
+  return byServer([...plain.keys()], info, state).map((member) => plain.get(member) ?? toRow(member, info));
 }
 
 /** Return the options of the filters, each with its number of members. */
@@ -51,6 +58,7 @@ function optionsOf(rows) {
     ),
     zone: plain(rows.map((row) => row.member.zone)),
     release: plain(rows.map((row) => row.release)),
+    workers: rows.some((row) => row.member.server) ? [["each", "one by one"]] : [],
   };
 }
 
@@ -60,16 +68,14 @@ export function Members() {
   const now = useClock(5000);
   const all = useMemo(() => members.map((member) => toRow(member, info)), [members, info]);
   const options = useMemo(() => optionsOf(all), [all]);
-  const rows = useMemo(() => matching(all, query), [all, query]);
+  const found = useMemo(() => matching(all, query), [all, query]);
+  const rows = useMemo(() => (query.workers ? found : grouped(found, info)), [found]);
   const columns = [
     {
       name: "Name",
       main: true,
       sortBy: ({ member }) => member.name,
-      cell: ({ member: { name, services } }) =>
-        html`<a href=${link("members", name)}><bdi>${name}</bdi></a>
-          ${services && html` <bdi class="quiet">(${services.join(", ")})</bdi>`}
-          ${name === info.name && html` <span class="tag">this peer</span>`}`,
+      cell: ({ member }) => html`<${Name} member=${member} />${member.name === info.name && html` <span class="tag">this peer</span>`}`,
     },
     { name: "Status", main: true, sortBy: (row) => row.rank, cell: (row) => html`<${Status} value=${row.text} kind=${row.kind} />` },
     { name: "Zone", rare: true, sortBy: ({ member }) => member.zone, cell: ({ member }) => member.zone },
@@ -86,13 +92,13 @@ export function Members() {
       cell: ({ member }) => html`<${Age} at=${member.since} now=${now} />`,
     },
     { name: "Remarks", below: true, cell: (row) => row.said },
-    { name: "Actions", rare: true, cell: ({ member }) => isGone(member) && html`<${Forget} member=${member} small />` },
+    { name: "Actions", rare: true, cell: ({ member }) => isGone(member) && !member.workers && html`<${Forget} member=${member} small />` },
   ];
   return html`
     <div class="title">
       <h1>Members</h1>
       <p class="quiet" role="status">
-        ${rows.length < all.length && `${rows.length.toLocaleString("en")} of `}${all.length.toLocaleString("en")}
+        ${found.length < all.length && `${found.length.toLocaleString("en")} of `}${all.length.toLocaleString("en")}
       </p>
       <div class="actions"><${Maintenance} info=${info} /></div>
     </div>
@@ -102,12 +108,20 @@ export function Members() {
         <${Choice} name="status" label="Status" options=${options.status} />
         <${Choice} name="zone" label="Zone" options=${options.zone} />
         <${Choice} name="release" label="Release" options=${options.release} />
+        <${Choice} name="workers" label="Workers" all="by server" options=${options.workers} />
       <//>
       ${rows.length
         ? html`<${Table} caption="Members" columns=${columns} rows=${rows} keyOf=${(row) => row.member.name} sort="status" />`
         : html`<p class="empty">No member matches.</p>`}
     </section>
   `;
+}
+
+/** A member's name leads to its page, and that of a web server to the list of its members. */
+function Name({ member }) {
+  const href = member.workers ? link("members", "", { q: member.server.id, workers: "each" }) : link("members", member.name);
+  const details = [...(member.services ?? []), workersOf(member)].filter(Boolean).join(", ");
+  return html`<a href=${href}><bdi>${titleOf(member)}</bdi></a>${details && html` <bdi class="quiet">(${details})</bdi>`}`;
 }
 
 function failingLink({ member: { name, failing } }) {

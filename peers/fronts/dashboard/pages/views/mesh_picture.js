@@ -5,8 +5,9 @@
 
 import { html, useLayoutEffect, useMemo, useRef, useState } from "../vendor/htm-preact.js";
 import { link } from "../state/address.js";
-import { standing, STANDINGS } from "../state/members.js";
+import { byServer, standing, STANDINGS, titleOf, workersOf } from "../state/members.js";
 import { duration, milliseconds, useMesh } from "../parts/common.js";
+import { isGone } from "./member_facts.js";
 import { arrange, heightForNames, NAMED, ROW } from "./mesh_layout.js";
 import { count, Rift, SHAPES, shorten, useSize, Zone } from "./mesh_shapes.js";
 import { RegionPicture } from "./region_picture.js";
@@ -29,9 +30,11 @@ export function MeshPicture() {
   const size = useSize(stage);
   const beyond = new Set(members.filter((each) => each.cut_off));
   const healing = followHealing(members, beyond);
-  const sides = [members.filter((member) => !beyond.has(member)), [...beyond]].filter((side) => side.length);
+  // A member that ended apart from the partition is on neither side.
+  const near = members.filter((member) => !beyond.has(member) && !(beyond.size && isGone(member)));
+  const sides = [near, [...beyond]].filter((side) => side.length).map((side) => byServer(side, info, fault));
   // Most changes of the mesh are invisible here, and 2,000 members take long to draw.
-  const looks = members.map((each) => [each.name, each.services, each.zone, standing(each, info).state, each.path, each.path_way, each.rtt, beyond.has(each)]).join();
+  const looks = sides.flat().map((each) => [each.name, each.services, each.size, each.workers && each.instances, titleOf(each), each.zone, standing(each, info).state, each.path, each.path_way, each.rtt, each.cut_off]).join();
   const canDraw = size?.width > 120 && sides.length > 0;
   const minHeight = useMemo(() => (canDraw ? heightForNames(sides, size.width) : 0), [looks, size?.width]);
   const drawing = useMemo(() => {
@@ -41,7 +44,7 @@ export function MeshPicture() {
   return html`<div class="mesh-picture">
     <${RegionPicture} info=${info} />
     <div class="mesh-stage" ref=${stage} style=${{ minHeight: `${minHeight}px` }}>${drawing}</div>
-    <${Legend} members=${members} info=${info} news=${healing.text} />
+    <${Legend} members=${[...near, ...beyond]} info=${info} news=${healing.text} />
   </div>`;
 }
 
@@ -69,7 +72,7 @@ function Drawing({ plan, width, info, back }) {
   const isNamed = pitch >= NAMED;
   const isRoomy = pitch >= 2 * NAMED;
   // A generated name has its service in a second line, for which the marks make room.
-  const hasServices = cards.some(({ members }) => members.some(({ services }) => services));
+  const hasServices = cards.some(({ members }) => members.some(subtitle));
   const lineHeight = isRoomy ? 16 : 12;
   const labelHeight = hasServices ? 2 * lineHeight : lineHeight;
   const radius = isNamed ? Math.min(pitch * 0.27, 30, (pitch * ROW - labelHeight - 2) / 2.2) : Math.min(13, pitch * 0.45);
@@ -122,7 +125,7 @@ function Drawing({ plan, width, info, back }) {
           const { member, state, text, x, y } = place;
           const { name, zone } = member;
           const isOwn = name === info.name;
-          const label = [name, member.services && `runs ${member.services.join(", ")}`, isOwn && "this peer", text, zone && `zone ${zone}`, hasFault(member) && fault(member)];
+          const label = [titleOf(member), member.services && `runs ${member.services.join(", ")}`, workersOf(member), isOwn && "this peer", text, zone && `zone ${zone}`, hasFault(member) && fault(member)];
           return html`<a key=${name} href=${link("members", name)} data-member=${name} data-state=${state}
             class=${`mesh-member ${back.has(name) ? "back" : ""} ${striking.has(place) ? "striking" : ""}`} tabindex=${name === stop ? 0 : -1}
             aria-label=${label.filter(Boolean).join(", ")} style=${{ transform: `translate(${x}px, ${y}px)` }}>
@@ -132,8 +135,8 @@ function Drawing({ plan, width, info, back }) {
         })}
       </g>
       <g aria-hidden="true">
-        ${isNamed && all.map((place) => caption(place, 1, place === own ? "mesh-name own" : "mesh-name", place.member.name))}
-        ${isNamed && all.map((place) => place.member.services && caption(place, 2, "mesh-service", place.member.services[0]))}
+        ${isNamed && all.map((place) => caption(place, 1, place === own ? "mesh-name own" : "mesh-name", titleOf(place.member)))}
+        ${isNamed && all.map((place) => subtitle(place.member) && caption(place, 2, "mesh-service", subtitle(place.member)))}
       </g>
       <g aria-hidden="true">${faulty.map(({ x, y }) => html`<circle class="mesh-fault ring" cx=${x} cy=${y} r=${Math.max(5, radius * 1.2 + 1.5)} />`)}</g>
       ${own && html`<g class="mesh-own" aria-hidden="true" style=${{ transform: `translate(${own.x}px, ${own.y}px)` }}>
@@ -142,6 +145,11 @@ function Drawing({ plan, width, info, back }) {
     </svg>
     <${Facts} point=${point} places=${places} radius=${radius} />
   `;
+}
+
+/** Return the line below a name, such as `orders` or, for a web server with four workers, `orders ×4`. */
+function subtitle({ services, workers }) {
+  return [services?.[0], workers && `×${workers}`].filter(Boolean).join(" ");
 }
 
 const ARROWS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
@@ -209,10 +217,11 @@ function Facts({ point, places, radius }) {
     style.top = `${y - away - offsetHeight > 52 ? y - away - offsetHeight : y + away}px`;
   });
   if (!place) return null;
-  const member = members.find((each) => each.name === name) ?? place.member;
+  const member = (!place.member.workers && members.find((each) => each.name === name)) || place.member;
   const { kind, text } = standing(member, info);
   const facts = [
     ["Runs", member.services?.join(", ")],
+    ["Workers", member.workers],
     ["Zone", member.zone],
     ["Address", member.address],
     ["Instances", count(member.instances ?? 0)],
@@ -222,7 +231,7 @@ function Facts({ point, places, radius }) {
   ];
   const age = member.status !== "alive" && member.since && ` for ${duration((Date.now() - Date.parse(member.since)) / 1000)}`;
   return html`<div class="mesh-facts" role="tooltip" ref=${box}>
-    <strong><bdi>${name}</bdi>${name === info.name && " (this peer)"}</strong>
+    <strong><bdi>${titleOf(member)}</bdi>${name === info.name && " (this peer)"}</strong>
     <p data-kind=${kind}>${text}${age}</p>
     <dl>${facts.map(([term, value]) => value && html`<dt>${term}</dt><dd>${value}</dd>`)}</dl>
   </div>`;

@@ -29,7 +29,7 @@ export function useSize(element) {
 }
 
 export function Zone({ card: { x, y, width, height, zone, members, side }, isOnly }) {
-  const total = width < 84 ? "" : count(members.length);
+  const total = width < 84 ? "" : count(sizeOf(members));
   const name = zone || (isOnly ? "" : "no zone");
   const isSmall = width < 130;
   return html`<g class=${`mesh-zone ${side ? "beyond" : ""} ${isSmall ? "narrow" : ""}`}>
@@ -51,13 +51,18 @@ export function Rift({ sides: [near, far], cards }) {
     return isStacked ? point.reverse() : point;
   }).join(" ");
   const [right, bottom] = [far.x + far.width, far.y + far.height];
-  const total = (side) => count(cards.flatMap((card) => (card.side === side ? card.members : [])).length);
+  const total = (side) => count(sizeOf(cards.flatMap((card) => (card.side === side ? card.members : []))));
   return html`<g class="mesh-rift">
     <polygon points=${`${crack} ${right},${bottom} ${isStacked ? `0,${bottom}` : `${right},0`}`} />
     <polyline points=${crack} />
     <text x=${near.x + 8} y=${near.y + 16}>This side: ${total(0)}</text>
     <text class="beyond" x=${far.x + 8} y=${far.y + 16}>Partition: ${total(1)} cut off</text>
   </g>`;
+}
+
+/** Return the number of members behind these marks; that of a web server stands for several. */
+function sizeOf(marks) {
+  return marks.reduce((sum, { size = 1 }) => sum + size, 0);
 }
 
 export function count(number) {

@@ -20,7 +20,7 @@ THEMES = [
     {"cut": 3, "call": 3, "drain": 2, "write": 3, "restart": 2, "health": 1, "wait": 1},
     {"upgrade": 4, "restart": 1, "stop": 1, "health": 1, "call": 2, "drain": 1},
     {"reports": 3, "health": 3, "restart": 2, "upgrade": 1, "stop": 1, "cut": 1, "release": 1},
-    {"heartbeats": 2, "tie": 2, "stop": 2, "restart": 2, "cut": 2, "health": 1, "call": 1},
+    {"heartbeats": 2, "tie": 1, "stop": 2, "restart": 2, "cut": 2, "health": 1, "call": 1},
     {"stall": 1, "stop": 3, "cut": 3, "write": 3, "pause": 1, "restart": 1},
     {"one_way": 3, "cut": 1, "tcp": 3, "call": 2, "write": 2, "restart": 1},
     {"writer": 1, "blip": 4, "tie": 1, "restart": 2, "cut": 1, "join": 1},
@@ -88,12 +88,15 @@ class _Author:
             self._homes["o2"] = sorted(
                 rng.sample(self._hosts, min(len(self._hosts), rng.choice([2, 2, 3])))
             )
+        self._writing_host = None
         self._rows = []
 
     def write(self):
         rows = self._rows
         rows += [*self._settings(), f"{', '.join(self._hosts)} form a mesh"]
         rows += [self._registration(hosts, instance) for instance, hosts in self._homes.items()]
+        if "tie" in self._theme or self._rng.random() < 0.3:
+            rows.append("; ".join(f"a writes k{each[1]}=1 for {each}" for each in _LIFETIMES))
         kinds, length = list(self._theme), len(rows) + _EVENTS
         kind = kinds[0]
         while len(rows) < length:
@@ -162,9 +165,12 @@ class _Author:
         return "only TCP returns" + _DETECT
 
     def _blip(self):
-        """Let a side miss a call, in a cut that is too short for a death."""
-        call = self._rng.choice([self._call, self._write])().removesuffix(_SPREAD)
-        return f"{_clause(self._side(), 'is', 'cut off')}; {call}; the cut ends{_SETTLE}"
+        """Let a side miss a change, in a cut that is too short for a death."""
+        # The next write of the steady writer would reveal a gap in that peer's own changes.
+        host = self._rng.choice([host for host in self._hosts if host != self._writing_host])
+        instance = self._rng.choice(list(_LIFETIMES))
+        call = self._rng.choice([f"writes x={len(self._rows)}", f"drains {instance}"])
+        return f"{_clause(self._side(), 'is', 'cut off')}; {host} {call}; the cut ends{_SETTLE}"
 
     def _stall(self):
         rhythm = self._rng.choice(["0.5 s in every 1 s", "1 s in every 2 s", "3 s in every 5 s"])
@@ -240,8 +246,9 @@ class _Author:
 
     def _tie(self):
         """Write a key that ends with an instance."""
-        instance = self._rng.choice(["o1", "o1", "o2", "o3"])
-        return f"{self._host()} writes k={len(self._rows)} for {instance}{_SPREAD}"
+        instance = self._rng.choice(list(_LIFETIMES))
+        return f"{self._host()} writes k{instance[1]}={len(self._rows)} for {instance}{_SPREAD}"
 
     def _writer(self):
-        return f"{self._host()} keeps writing y{_SPREAD}"
+        self._writing_host = self._host()
+        return f"{self._writing_host} keeps writing y{_SPREAD}"

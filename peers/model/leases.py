@@ -41,8 +41,8 @@ class LeaseRestorer(Protocol):
         Some may be registered again already.
         """
 
-    def restore(self, restorations: Sequence[Restoration]) -> int:
-        """List expired instances again, with their overrides; return how many have changed."""
+    def restore(self, restorations: Sequence[Restoration]) -> list[Instance]:
+        """List expired instances again, with their overrides; return those that have changed."""
 
     def deregister(self, service: str, id: str) -> None:
         """Keep all peers from restoring an instance, if its lease has expired."""

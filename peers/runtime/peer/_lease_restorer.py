@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from gossamer.gossip import Gossip
+from gossamer.peers.model import Instance
 from gossamer.peers.model.leases import Lease, Restoration
 from gossamer.peers.state.history import EventLog
 from gossamer.peers.state.registry import Registry
@@ -33,7 +34,7 @@ class PeerLeaseRestorer:
     def expired(self, since: float) -> Iterator[Lease]:
         return self._leases.expired(since, self._life.now)
 
-    def restore(self, restorations: Sequence[Restoration]) -> int:
+    def restore(self, restorations: Sequence[Restoration]) -> list[Instance]:
         with self._life.acting() as now:
             return self._leases.restore(restorations, now)
 

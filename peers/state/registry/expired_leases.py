@@ -73,16 +73,17 @@ class ExpiredLeases:
             if (ttl := instance.ttl) and not self._view.is_in_maintenance(instance.owner):
                 yield Lease(instance, ttl, instance.registered_at - offset, expired_at - ttl)
 
-    def restore(self, restorations: Sequence[Restoration], now: float) -> int:
+    def restore(self, restorations: Sequence[Restoration], now: float) -> list[Instance]:
         """As `LeaseRestorer.restore`."""
-        count, may_return = 0, self._failed.may_return(now)
+        restored, may_return = [], self._failed.may_return(now)
         with self._write(now):
             for restoration in restorations:
                 try:
-                    count += may_return(restoration.expired) and self._restore(restoration, now)
+                    if may_return(restoration.expired) and self._restore(restoration, now):
+                        restored.append(restoration.expired)
                 except (GossamerError, RecordTooLarge):
                     self._own.unpublished += 1  # its client will register again
-        return count
+        return restored
 
     def deregister(self, service: str, id: str, now: float) -> None:
         """As `LeaseRestorer.deregister`."""

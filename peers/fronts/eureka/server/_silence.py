@@ -2,8 +2,9 @@
 
 Silence does not show whether the services have died or their path has failed, so leases expire on
 time. The request that ends the silence shows it: a new process registers and fetches everything,
-and only one that has kept running sends a heartbeat or asks for a delta. The Eureka leases that
-expired in such a silence return for one and a half renewal intervals.
+and only one that has kept running asks for a delta, or sends a heartbeat without having just
+registered. The Eureka leases that expired in such a silence return for one and a half renewal
+intervals.
 
     nothing is restored                          otherwise
     for fewer than five addresses                stopped services return on a laptop

@@ -131,6 +131,59 @@ async def test_a_drain_holds_if_its_client_registers_first(peer, autojump_clock)
         assert await fetch(connect()) == ALL[1:]
 
 
+async def drain_and_expire(peer, connect):
+    await start_fleet(connect())
+    for name in ALL:
+        peer.set_status("orders", name, "OUT_OF_SERVICE")
+    await trio.sleep(OUTAGE)
+
+
+@pytest.mark.parametrize("seed", range(8))
+async def test_a_new_fleet_gets_no_drain_of_the_old_one(peer, seed, autojump_clock):
+    """Each new client sends its first heartbeat just after it has registered."""
+    rng = random.Random(seed)
+    spread = rng.choice([0, 1, 5, 25])
+
+    async def run(name, start, pause):
+        await trio.sleep(start)
+        await connect().register(document(name))
+        await trio.sleep(pause)
+        for _ in range(4):
+            assert await renew(connect(), name) == 200
+            await trio.sleep(INTERVAL)
+
+    async with serving(peer) as connect:
+        await drain_and_expire(peer, connect)
+        async with trio.open_nursery() as nursery:
+            for name in ALL:
+                nursery.start_soon(run, name, rng.uniform(0, spread), rng.uniform(0, 1.9))
+        assert not [each for each in peer.events() if each.change == "leases-restored"]
+        assert {each.status for each in peer.lookup("orders", all=True)} == {"UP"}
+
+
+async def test_a_new_client_leaves_the_restoration_to_a_running_one(peer, autojump_clock):
+    async with serving(peer) as connect:
+        await start_fleet(connect())
+        await trio.sleep(OUTAGE)
+        await connect().register(document("7"))
+        assert await renew(connect(), "7") == 200
+        assert ids(peer, "orders") == ["7"]
+        assert await renew(connect(), "1") == 200
+        assert ids(peer, "orders") == [*ALL, "7"]
+
+
+async def test_the_log_names_the_restored_drains(peer, autojump_clock, caplog):
+    async with serving(peer) as connect:
+        await start_fleet(connect())
+        peer.set_status("orders", "2", "OUT_OF_SERVICE")
+        peer.set_status("orders", "3", "OUT_OF_SERVICE", expires=OUTAGE - 2)
+        peer.set_status("orders", "4", "DOWN")
+        await trio.sleep(OUTAGE)
+        await connect().register(document("4"))
+        await fetch(connect())
+    assert "meanwhile, and the overrides of orders/2, orders/4\n" in caplog.text
+
+
 async def test_what_was_deregistered_or_replaced_never_returns(town, autojump_clock):
     first, second = await town.start_many(2)
     async with serving(first, second) as connect:

@@ -3,7 +3,7 @@
 import copy
 import json
 import pickle
-from dataclasses import FrozenInstanceError, asdict, replace
+from dataclasses import FrozenInstanceError, asdict, dataclass, replace
 
 import pytest
 import trio
@@ -74,6 +74,31 @@ def test_an_override_keeps_its_tail():
     assert override != replace(override, tail=b"") == Override("DOWN", None, "ann", 1.0)
     with pytest.raises(FrozenInstanceError):
         override.tail = b""
+
+
+def test_a_subclass_of_override_keeps_the_tail():
+    @dataclass(frozen=True)
+    class Noted(Override):
+        note: str = ""
+
+        def __post_init__(self):
+            assert self.note
+
+    noted = replace(Noted("DOWN", None, "ann", 1.0, b"\x81\x01", None, "disk"), by="bob")
+    assert (noted.tail, noted.note) == (b"\x81\x01", "disk")
+    assert "tail" not in asdict(noted)
+
+
+@pytest.mark.extras
+def test_msgspec_decodes_instances(instances):
+    import msgspec
+
+    documents = as_json(instances)
+    decoded = msgspec.json.Decoder(list[Instance]).decode(json.dumps(documents))
+    assert decoded == msgspec.convert(documents, list[Instance])
+    assert as_json(decoded) == documents
+    assert {each.override.tail for each in decoded} == {b""}
+    assert "tail" not in msgspec.json.schema(Instance)["$defs"]["Override"]["properties"]
 
 
 @pytest.mark.extras

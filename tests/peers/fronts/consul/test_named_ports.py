@@ -6,6 +6,8 @@ import pytest
 import trio
 from vendors.consul import open_client
 from virtual.resolvers import open_resolver
+from virtual.whole_peers import until
+from virtual.whole_regions import open_regions
 
 from gossamer import ConfigError
 from gossamer.cli.importing._consul import _read_registration
@@ -84,6 +86,19 @@ async def test_a_port_from_another_interface_is_a_tagged_address(autojump_clock,
     peer.register_or_replace(instance.change(ports={"http": 8080, "grpc": 9091}))
     tagged = (await shown_service(peer))["TaggedAddresses"]
     assert ("http" in tagged, tagged["grpc"]["Port"]) == (False, 9091)
+
+
+@pytest.mark.long
+async def test_another_region_shows_only_the_tagged_addresses_that_were_sent(autojump_clock):
+    async with open_regions(eu=1, us=1) as world:
+        (eu,), (us,) = world["eu"], world["us"]
+        wan = {"wan": {"Address": "192.0.2.1", "Port": 443}}
+        async with open_client(us) as there, open_client(eu) as here:
+            await there.register(Name="api", Ports=[HTTP, GRPC], TaggedAddresses=wan)
+            await until(lambda: eu.lookup("api", region="us"), 60)
+            assert dict(eu.lookup("api", region="us")[0].ports) == {"http": 443}
+            [entry] = await here.read("health/service/api?dc=us")
+    assert "http" not in entry["Service"]["TaggedAddresses"]
 
 
 @pytest.mark.parametrize("empty", [None, [], {}, ""])

@@ -22,7 +22,7 @@ _EVENT = re.compile(
     r"cut off|cut ends|for a restart|restart|new name|empty disk|starts|killed|power|gracefully"
     r"|min pass|slow|frozen|broken|healthy|heartbeat|deregisters|weight|undrains|drains|accept-loss"
     r"|cas|deletes|only send|only receive|TCP|stall|pauses|reports|in turn|keeps writing"
-    r"|for o\d"
+    r"|writes k"
 )
 
 

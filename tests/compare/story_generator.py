@@ -22,7 +22,7 @@ THEMES = [
     {"reports": 3, "health": 3, "restart": 2, "upgrade": 1, "stop": 1, "cut": 1, "release": 1},
     {"heartbeats": 2, "tie": 1, "stop": 2, "restart": 2, "cut": 2, "health": 1, "call": 1},
     {"stall": 1, "stop": 3, "cut": 3, "write": 3, "pause": 1, "restart": 1},
-    {"one_way": 3, "cut": 1, "tcp": 3, "call": 2, "write": 2, "restart": 1},
+    {"one_way": 3, "tcp": 3, "call": 1, "write": 1, "restart": 1},
     {"writer": 1, "blip": 4, "tie": 1, "restart": 2, "cut": 1, "join": 1},
 ]
 # Each event is followed by enough time that its result rarely depends on timing.
@@ -141,6 +141,9 @@ class _Author:
         each = " and ".join(hosts)
         return self._rng.choice([hosts[0], " or ".join(hosts), each, f"{each} in turn"])
 
+    def _is_cut(self):
+        return is_possible([*self._rows, "the cut ends"])
+
     def _side(self):
         return self._some(self._hosts[1:], len(self._hosts) // 2)
 
@@ -151,18 +154,20 @@ class _Author:
     # Events
 
     def _cut(self):
-        if is_possible([*self._rows, "the cut ends"]):
+        if self._is_cut():
             return "the cut ends" + _SETTLE
         return _clause(self._side(), "is", "cut off") + _DETECT
 
     def _one_way(self):
-        if is_possible([*self._rows, "the cut ends"]):
-            return "the cut ends" + _SETTLE
+        if self._is_cut():
+            return self._cut()
         direction = self._rng.choice(["receive", "receive", "send"])
         return f"{', '.join(self._some(self._hosts[1:], 1, 1))} can only {direction}{_DETECT}"
 
     def _tcp(self):
-        return "only TCP returns" + _DETECT
+        if self._is_cut():
+            return self._cut()
+        return f"{self._cut()}; only TCP returns{_DETECT}"
 
     def _blip(self):
         """Let a side miss a change, in a cut that is too short for a death."""

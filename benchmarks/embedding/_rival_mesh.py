@@ -15,11 +15,12 @@ import os
 import random
 import signal
 import subprocess
+import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
-from itertools import count
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from itertools import count, takewhile
 from typing import NamedTuple
 
 from benchmarks.support.checkouts import BUILT
@@ -76,6 +77,32 @@ class Member:
         """Return the seconds until its first matching report, if there is one."""
         delays = (at - since for state, at in self.reports[subject] if matches(state))
         return next((delay for delay in delays if delay >= 0), None)
+
+    def lasting_delay(self, subject: str, since: float, states: Sequence[str]) -> float | None:
+        """Return the seconds until it saw one of the states for good; 0 if it did before."""
+        last = [*takewhile(lambda report: report[0] in states, reversed(self.reports[subject]))]
+        return max(0.0, last[-1][1] - since) if last else None
+
+    @contextmanager
+    def stalling(self, seconds: float, first_after: float) -> Iterator[None]:
+        """Stop and continue the process in turns of `seconds`; it stays stopped at the end."""
+        is_over = threading.Event()
+
+        def stall() -> None:
+            for turn in count():
+                due = began + first_after + turn * seconds
+                if is_over.wait(due - time.monotonic()):
+                    return
+                self.process.send_signal(signal.SIGCONT if turn % 2 else signal.SIGSTOP)
+
+        began, thread = time.monotonic(), threading.Thread(target=stall)
+        thread.start()
+        try:
+            yield
+        finally:
+            is_over.set()
+            thread.join()
+            self.process.send_signal(signal.SIGSTOP)
 
     def kill(self) -> None:
         """End the process, even if it is stopped."""
@@ -168,6 +195,34 @@ class Mesh:
 
         self._wait(lambda: None not in delays(REMOVED), timeout)
         victim.kill()
+        return delays(SUSPECT, REMOVED), delays(REMOVED)
+
+    def fail_while_stalling(
+        self, stall: float, after: float, timeout: float
+    ) -> tuple[Delays, Delays]:
+        """Stall all members, and stop one for good `after` some seconds; return as `fail` does.
+
+        Each member has its own phase. Stalls can cause false verdicts, so only a lasting one
+        counts. The mesh is of no further use.
+        """
+        phases = {
+            member: 2 * stall * number / len(self.members)
+            for number, member in enumerate(self.members)
+        }
+        victim = self.members.pop(1)
+
+        def delays(*states: str) -> Delays:
+            return [member.lasting_delay(victim.name, began, states) for member in self.members]
+
+        with ExitStack() as stalls:
+            for member in self.members:
+                stalls.enter_context(member.stalling(stall, phases[member]))
+            with victim.stalling(stall, phases[victim]):
+                self._wait(lambda: False, after)
+            began = self._failed_at[victim.name] = time.time()
+            # The victim's last refutation may still wait at a stalled member.
+            self._wait(lambda: False, 2 * stall)
+            self._wait(lambda: None not in delays(REMOVED), timeout - 2 * stall)
         return delays(SUSPECT, REMOVED), delays(REMOVED)
 
     def _delays(

@@ -1,8 +1,8 @@
 """Eight embedded members beside those of kinship and memberlist, by default and tuned.
 
-    python -m benchmarks rivals [--against DIR] [--only gossamer kinship]
+    python -m benchmarks rivals [--against DIR] [--only gossamer kinship] [--stalls-only]
 
-It takes about half an hour, and prints a table in Markdown. The first run installs kinship and
+It takes about 45 minutes, and prints a table in Markdown. The first run installs kinship and
 builds memberlist under build/; benchmarks/support/others.py says from where.
 The members log to build/bench/rivals.log.
 
@@ -16,11 +16,13 @@ instance for Gossamer, and in its own metadata for the others.
   and the range of 20 faults, since single ones differ by over a second.
   A new member replaces each victim, and a new mesh starts after two silent ones.
   Callers can avoid a member once it is suspect. memberlist tells applications only of removals.
+- stalls: the same for a silent process, while SIGSTOP and SIGCONT stall every member for one second
+  in two, as a thread does that holds the GIL. Each of 5 faults gets a new mesh.
 - start: the CPU time of a process until it has joined, with the interpreter and the imports.
 - idle: the CPU time and the private memory of one member, after the mesh has formed.
 
-A change that some member lacks after 3 s, or a fault after 15 s, counts as incomplete. It stays in
-the figures as "over" that timeout.
+A change that some member lacks after 3 s, or a fault after 15 s (60 s with stalls), counts as
+incomplete. It stays in the figures as "over" that timeout.
 """
 
 import math
@@ -44,6 +46,9 @@ from benchmarks.support.report import log, say
 LIBRARIES = ("gossamer", "kinship", "memberlist")
 # In seconds.
 CHANGE_TIMEOUT, FAULT_TIMEOUT = 3.0, 15.0
+STALL, STALLED_TIMEOUT = 1.0, 60.0
+# The members stall for this long before the fault, so that their local health has adapted.
+STALLED_BEFORE = 10.0
 SETTLE, IDLE = 1.5, 2.0
 # Gossamer takes a third silent member within a minute for a partition, and keeps its instances.
 SILENT_PER_MESH = 2
@@ -114,10 +119,10 @@ def format_incomplete(trials: Sequence[Delays]) -> str:
     return f" ({incomplete} of {len(trials)} incomplete)" if incomplete else ""
 
 
-def format_faults(trials: Sequence[Delays]) -> str:
+def format_faults(trials: Sequence[Delays], timeout: float = FAULT_TIMEOUT) -> str:
     """Return the median and the range of the times until the last member reacted."""
     times = [max(with_timeouts(delays)) for delays in trials]
-    middle, least, most = (format_seconds(of(times), FAULT_TIMEOUT) for of in (median, min, max))
+    middle, least, most = (format_seconds(of(times), timeout) for of in (median, min, max))
     return f"{middle} ({least} to {most}){format_incomplete(trials)}"
 
 
@@ -185,9 +190,29 @@ def measure_faults(contender: Contender, options: Namespace) -> tuple[dict[str, 
     return rows, false_removals
 
 
+def measure_stalls(contender: Contender, options: Namespace) -> dict[str, str]:
+    """Return the rows of a silent process among members that stall."""
+    trials, false_removals = [], 0
+    for number in range(options.stalled_faults):
+        # Spread evenly over the victim's cycle of stalls.
+        after = STALLED_BEFORE + 2 * STALL * number / options.stalled_faults
+        with open_mesh(contender, options.members) as mesh:
+            trials.append(mesh.fail_while_stalling(STALL, after, STALLED_TIMEOUT))
+            false_removals += mesh.false_removals()
+    avoided, removed = zip(*trials, strict=True)
+    return {
+        "stalls, silent process: all avoid it": format_faults(avoided, STALLED_TIMEOUT),
+        "stalls, silent process: all remove it": format_faults(removed, STALLED_TIMEOUT),
+        "stalls: removals of healthy members": str(false_removals),
+    }
+
+
 def measure(contender: Contender, options: Namespace) -> dict[str, str]:
     """Return one column of the table."""
     log(contender.label)
+    stalls = measure_stalls(contender, options)
+    if options.stalls_only:
+        return stalls
     with open_mesh(contender, options.members) as mesh:
         costs = measure_idle(mesh)
         occasional = measure_changes(mesh, "occasional", options.changes, 1.1)
@@ -195,7 +220,7 @@ def measure(contender: Contender, options: Namespace) -> dict[str, str]:
         removed_before_faults = mesh.false_removals()
     faults, false_removals = measure_faults(contender, options)
     removals = {"removals of healthy members": str(removed_before_faults + false_removals)}
-    return occasional | frequent | faults | removals | costs
+    return occasional | frequent | faults | removals | stalls | costs
 
 
 def main() -> None:
@@ -206,10 +231,12 @@ def main() -> None:
         "--changes", type=int, default=12, help="occasional; twice as many frequent"
     )
     parser.add_argument("--faults", type=int, default=20, help="of each kind")
+    parser.add_argument("--stalled-faults", type=int, default=5, help="with stalls")
+    parser.add_argument("--stalls-only", action="store_true", help="omit the other rows")
     parser.add_argument("--only", nargs="+", choices=LIBRARIES, default=LIBRARIES)
     parser.add_argument("--against", type=Path, help="another checkout, as one more column")
     options = parser.parse_args()
-    if options.members < 3 or min(options.changes, options.faults) < 1:
+    if options.members < 3 or min(options.changes, options.faults, options.stalled_faults) < 1:
         parser.error("it needs at least three members, one change and one fault")
     clean_up_at_sigterm()
     contenders = list(find_contenders(options))
@@ -221,9 +248,13 @@ def main() -> None:
     say("|---" * (len(columns) + 1) + "|")
     for row in columns[0]:
         say(f"| {row} | {' | '.join(column[row] for column in columns)} |")
+    calm = (
+        f"{options.changes} occasional and {2 * options.changes} frequent changes;"
+        f" {options.faults} faults of each kind, and "
+    )
     say(
-        f"\n{options.members} members; {options.changes} occasional and {2 * options.changes}"
-        f" frequent changes; the median and range of {options.faults} faults of each kind."
+        f"\n{options.members} members; {'' if options.stalls_only else calm}"
+        f"{options.stalled_faults} faults with stalls, as median and range."
         " LAN defaults, unencrypted, and:\n"
     )
     for contender in contenders:

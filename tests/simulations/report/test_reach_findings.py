@@ -82,6 +82,12 @@ def test_every_outage_is_named() -> None:
     )
 
 
+def test_a_warning_that_ended_before_its_outage_is_named() -> None:
+    row = away("db", "", (2, 50))
+    [said] = findings(replace(row, outages=[replace(row.outages[0], untold_for=40.2)]))
+    assert said.endswith("; lookups warned after 2 s, then not for 40 s")
+
+
 def test_a_sentence_has_one_list_of_zones() -> None:
     """Services that failed for other callers get a sentence of their own."""
     zones = ("lyon", "oslo", "porto")

@@ -12,6 +12,7 @@ from real.needed import outside_ci
 from gossamer.cli.simulate.replay.document import replay_page
 from gossamer.simulations import EventLog, load_scenario, simulate
 from gossamer.simulations.report import bounded, report_of
+from gossamer.simulations.scenario import CutAction, Event
 
 MARKUP = "</script></title><!--<img src=x> {data} 東京"
 PROCESSES = """
@@ -129,6 +130,24 @@ def test_peers_come_and_go_and_cuts_are_partial(page, replay, tmp_path):
     expect(page.locator(".mesh-zone.beyond")).to_have_count(2)
     seek(page, 27)  # no peer is left to relay
     expect(page.locator(".mesh-zone.beyond")).to_have_count(1)
+
+
+def test_a_one_way_cut_has_a_direction_and_its_victim_is_degraded(page, replay):
+    cut = Event(at=1, lasts=20, action=CutAction(groups=(("p5",), ("rest",)), one_way=True))
+    report = replay(replace(load_scenario("partition", {"peers": "6"}), events=(cut,)))
+    seek(page, report.series.seconds[report.series.degraded.index(1)])
+    expect(page.locator("#mesh [data-member]:has(.degraded)")).to_have_attribute(
+        "data-member", "p5"
+    )
+    expect(page.locator(".degraded-count")).to_contain_text("1 degraded: ")
+    expect(page.locator(".link-description")).to_contain_text("lost all that p5 sent")
+    expect(page.locator(".faulty-link .direction")).to_have_count(1 + 5)
+    expect(page.locator(".mesh-rift")).to_have_count(0)
+    page.get_by_label("View").select_option(label="p0")
+    expect(page.locator(".degraded")).to_have_count(0)
+    page.get_by_label("View").select_option(label="Ground truth")
+    seek(page, 60)
+    expect(page.locator(".degraded, .faulty-link")).to_have_count(0)
 
 
 def test_what_was_truncated_is_unknown(page, replay):

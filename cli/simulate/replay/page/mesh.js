@@ -3,7 +3,7 @@
 import { html, useMemo, useState } from "../dashboard/vendor/htm-preact.js";
 import { shorten } from "../dashboard/views/mesh_shapes.js";
 import { Picture } from "./picture.js";
-import { faultsAt, instancesAt, islands, isPresent, isRecorded, processAt, run, viewAt } from "./run.js";
+import { faultsAt, instancesAt, islands, isPartition, isPresent, isRecorded, processAt, reasonsAt, run, viewAt } from "./run.js";
 
 const TRUTH = -1;
 const SERVICES = [...new Set(run.peers.flatMap(({ instances }) => instances.map(([, service]) => service)))];
@@ -13,10 +13,13 @@ export function Mesh({ time }) {
   const options = useMemo(() => run.peers.filter((peer) => !peer.peerless).map(({ index, name }) => html`<option value=${index}>${name}</option>`), []);
   const observer = run.peers[chosen];
   const { caption, statusOf } = perspective(observer, time);
+  const hasReasons = isRecorded(time, "peer", "reasons");
   const peers = run.peers.filter((peer) => processAt(peer, time)).map((peer) => ({
     ...peer,
     status: peer.peerless ? processAt(peer, time) : statusOf(peer),
     instanceCounts: instancesAt(peer, time),
+    // A peer knows only its own reasons.
+    codes: hasReasons && (!observer || observer === peer) ? reasonsAt(peer, time) : [],
   }));
   const faults = isRecorded(time, "fault") ? faultsAt(time) : [];
   const groups = islands(peers, faults, time);
@@ -32,6 +35,7 @@ export function Mesh({ time }) {
     <${Picture} sides=${twoSides(groups, chosen)} faults=${faults.filter((fault) => !isShownAsRift(fault, groups))}
       own=${observer?.index} ownLabel=${observer && `View of ${shorten(observer.name, 24)}`}
       onPick=${(index) => choose((current) => (current === index || run.peers[index].peerless ? TRUTH : index))} />
+    ${!hasReasons && html`<p class="quiet small">Not recorded: which peers are degraded.</p>`}
     ${isRecorded(time, "instance") && html`<${Placement} peers=${peers} />`}
   </section>`;
 }
@@ -76,5 +80,5 @@ function twoSides(groups, observer) {
 
 function isShownAsRift(fault, groups) {
   const islandOf = ([first]) => groups.findIndex((group) => group.some(({ index }) => index === first));
-  return fault.action === "cut" && new Set(fault.groups.map(islandOf)).size === fault.groups.length;
+  return isPartition(fault) && new Set(fault.groups.map(islandOf)).size === fault.groups.length;
 }

@@ -33,6 +33,11 @@ export function isPresent(peer, time) {
   return ["running", "paused"].includes(processAt(peer, time));
 }
 
+/** Return the codes of the reasons for a peer's degraded lookups. */
+export function reasonsAt(peer, time) {
+  return peer.reasons.findLast(([at]) => at <= time)?.[1] ?? [];
+}
+
 /** Return the status of each peer in the member list of `observer`. */
 export function viewAt(observer, time) {
   const startedAt = observer.process.findLast(([at, status]) => at <= time && status === "started")?.[0];
@@ -53,10 +58,15 @@ export function faultsAt(time) {
   return active.filter(({ action }) => run.impairments.includes(action));
 }
 
-/** Return the groups of `peers` that can still exchange packets, even through running peers; the largest first. */
+/** Whether a fault stops packets in both directions. */
+export function isPartition(fault) {
+  return fault.action === "cut" && !fault.one_way;
+}
+
+/** Return the groups of `peers` that partitions separate, even through running peers; the largest first. */
 export function islands(peers, faults, time) {
   const sideOf = ({ groups }) => new Map(groups.flatMap((group, side) => group.map((index) => [index, side])));
-  const cuts = faults.filter(({ action }) => action === "cut").map(sideOf);
+  const cuts = faults.filter(isPartition).map(sideOf);
   const isCut = (one, other) => cuts.some((side) => side.has(one) && side.has(other) && side.get(one) !== side.get(other));
   // Peers on the same side of every cut are alike, so only one of each class is compared.
   const classes = new Map();

@@ -51,7 +51,8 @@ def open_wheel_shell(request, wheel, tmp_path):
         variables = {"PYTHONPATH": str(request.getfixturevalue("unpacked"))}
         home = variables["PYTHONPATH"]
     else:
-        install = code_blocks(manual_page("first-calls.md"), "")[0].replace("GOSSAMER", str(wheel))
+        block = code_blocks(manual_page("first-calls.md"), "")[0]
+        install = block.replace("/path/to/gossamer", str(wheel))
         # Outside the shells' network, which reaches no package index.
         subprocess.run(["bash", "-ec", install], cwd=tmp_path, check=True, timeout=600)
         variables = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "", "PYTEST_ADDOPTS": ""}

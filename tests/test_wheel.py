@@ -195,12 +195,12 @@ def test_the_installed_simulator_runs_without_extras(bin_folder: Path, tmp_path:
     exact = simulate([*command, "crash", "--peers", "5", "--set", "duration=20", "--out", "out"])
     assert exact.returncode == 0
     assert "convergence" in exact.stdout
-    assert "gossamer[sim]" in exact.stderr
+    assert "the extra 'sim'" in exact.stderr
     assert (tmp_path / "out" / "events.jsonl").exists()
 
     fast = simulate([*command, "propagate", "--peers", "3000"])
     assert fast.returncode == 2
-    assert "gossamer[sim]" in fast.stderr
+    assert "the extra 'sim'" in fast.stderr
     assert len(fast.stderr.strip().splitlines()) == 1
 
 

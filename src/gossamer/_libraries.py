@@ -88,14 +88,20 @@ def needs_floor(module: str, library: str) -> Iterator[None]:
 
 
 def install_advice(extra: str) -> str:
-    """Return how to install an extra, as the end of a sentence."""
-    command = f"pip install 'gossamer[{extra}]'"
+    """Return how to install an extra, as the end of a sentence.
+
+    It has no command with our name, which an installer would look up on PyPI, where it is not ours.
+    """
     if extra != "xds":
-        return command
+        return (
+            f"reinstall Gossamer with the extra {extra!r}, from its checkout or from Git;"
+            " docs/start/install.md has the commands"
+        )
     return (
         "install the command in an environment of its own, and run it from there. In Gossamer's"
         " checkout: python3 -m venv ~/gossamer-xds && ~/gossamer-xds/bin/pip install '.[xds]'."
-        f" Only a program that serves xDS itself needs {command}, but beware: {_XDS_WARNING}"
+        " Only a program that serves xDS itself needs the extra in its own environment, but"
+        f" beware: {_XDS_WARNING}"
     )
 
 

@@ -1,1 +1,1 @@
-"""Helpers for other libraries; some need the extra of their name, such as `gossamer[httpx]`."""
+"""Helpers for other libraries; some need the extra of their name, such as `httpx`."""

@@ -399,7 +399,7 @@ def test_large_meshes_are_modelled() -> None:
 def test_numpy_is_an_extra(monkeypatch: pytest.MonkeyPatch) -> None:
     """Without NumPy, the error names the extra to install."""
     monkeypatch.setitem(sys.modules, "numpy", None)
-    with pytest.raises(MissingExtra, match=r"gossamer\[sim\]"):
+    with pytest.raises(MissingExtra, match="the extra 'sim'"):
         run_fast(scenario(), "test")
 
 

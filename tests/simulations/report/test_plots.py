@@ -172,7 +172,7 @@ def test_without_matplotlib_the_document_is_written_and_the_extra_named(
 ) -> None:
     """Without matplotlib, the simulation's results are still saved."""
     monkeypatch.setitem(sys.modules, "matplotlib.figure", None)
-    with pytest.raises(MissingExtra, match=r"gossamer\[sim\]"):
+    with pytest.raises(MissingExtra, match="the extra 'sim'"):
         write_report(partition_report(3), tmp_path)
     assert json.loads((tmp_path / "report.json").read_text())["peers"] == 3
 

@@ -105,7 +105,7 @@ def test_the_forms_of_the_seed(lan, tmp_path):
 
 def test_a_missing_extra_is_named(monkeypatch):
     monkeypatch.setitem(sys.modules, "zeroconf", None)
-    with pytest.raises(ConfigError, match=r"pip install 'gossamer\[mdns\]'"):
+    with pytest.raises(ConfigError, match="the extra 'mdns'"):
         PeerConfig(join=SHOP)
 
 

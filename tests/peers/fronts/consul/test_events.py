@@ -101,7 +101,7 @@ async def test_a_peer_that_cannot_read_a_filter_says_so_and_runs_nothing(
     monkeypatch.setitem(sys.modules, "re2", None)
     await trio.sleep(2)
     assert [(each.text, each.missed) for each in iter(watch.take, None)] == [("", 1), ("plain", 0)]
-    assert "gossamer[consul]" in caplog.text
+    assert "the extra 'consul'" in caplog.text
 
 
 async def test_a_watch_wakes_at_once_and_only_for_its_name(

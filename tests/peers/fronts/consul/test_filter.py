@@ -123,7 +123,7 @@ def test_without_the_extra_costly_ones_are_refused(
     pattern: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(sys.modules, "re2", None)
-    with pytest.raises(HttpError, match="pip install") as caught:
+    with pytest.raises(HttpError, match="the extra 'consul'") as caught:
         read_filter(f"Service.ID matches `{pattern}`", ENTRY)({"Service": {"ID": "a" * 1000}})
     assert caught.value.status == 501
 

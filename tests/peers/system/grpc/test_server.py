@@ -208,7 +208,7 @@ async def test_without_the_library_the_error_names_the_extra(monkeypatch) -> Non
     monkeypatch.setitem(sys.modules, "grpc", None)
     monkeypatch.delitem(sys.modules, "gossamer.peers.system.grpc._grpcio_thread", raising=False)
     monkeypatch.delattr("gossamer.peers.system.grpc._grpcio_thread", raising=False)
-    with pytest.raises(ConfigError, match=r"echo needs .* pip install 'gossamer\[nacos\]'"):
+    with pytest.raises(ConfigError, match=r"echo needs .* the extra 'nacos'"):
         await Echo().host.load()
 
 

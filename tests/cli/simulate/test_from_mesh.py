@@ -210,7 +210,8 @@ def test_a_zone_fails_with_the_members_without_a_zone_on_its_hosts(described, tm
     scenario = described([{}], members)
 
     assert Layout(scenario).on_host == {"10.0.0.1": [0, 1], "10.0.0.2": [2]}
-    assert "real drains and prefer_zone miss 1 member " in scenario.left_out
+    assert "drains and prefer_zone for 1 member without a zone" in scenario.left_out
+    assert "1 member has no zone; it fails with its host's" in gossamer("simulate", "from-mesh").err
     mesh = "--mesh", str(tmp_path / "mine.toml"), "--set", "zone=east", "--no-advise"
     assert "db is down for west" in gossamer("simulate", "zone-loss", *mesh).out
 

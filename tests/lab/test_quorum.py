@@ -17,7 +17,7 @@ def test_evidence_gives_a_minority_no_quorum(lab):
     throughout(lambda: all(len(peer.members("alive")) == 5 for peer in peers), 3)
     lab.cut(hosts[:2], hosts[2:], refuse=True)
     eventually(lambda: len(peers[0].members("dead")) == 3, 60)
-    assert peers[0].logged("dead on evidence")
+    assert peers[0].logged("found its port closed")
     eventually(lambda: peers[2].ask("PUT", "/v1/kv/leader?cas=0", {})[0] == 201, 60)
     throughout(lambda: peers[0].ask("PUT", "/v1/kv/leader?cas=0", {})[0] == 503, 10)
     lab.heal()

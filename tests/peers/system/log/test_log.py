@@ -262,7 +262,7 @@ async def test_the_log_soon_says_what_became_of_a_member(
             await trio.sleep(5)
         assert len(log.records) <= 6 * 4 + 1
         await trio.sleep(11 * MINUTE)
-        assert log.lines()[-1].startswith("WARNING b was declared dead after silence by c")
+        assert log.lines()[-1].startswith("WARNING b was declared dead: c got no response")
         nursery.cancel_scope.cancel()
 
 

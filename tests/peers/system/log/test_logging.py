@@ -97,4 +97,4 @@ async def test_a_frequent_line_is_built_only_if_it_is_written(
 def test_a_death_without_a_known_accuser_names_none(caplog, monkeypatch):
     monkeypatch.setattr(logging.getLogger("gossamer"), "propagate", True)
     log_event("a", MemberFailed(member("p4"), "", definite=True))
-    assert caplog.messages == ["p4 was declared dead on evidence"]
+    assert caplog.messages == ["p4 was declared dead: a member found its port closed"]

@@ -7,6 +7,12 @@ import re
 
 from .event_text import split_event
 
+IF_UNSURE = (
+    "wait, or use only accept-loss, which drops alarms and unverified instances until their"
+    " members return"
+)
+"""The advice for a screen that offers both `forget` and `accept-loss`."""
+
 # `exec --http` reports its check's output without the check's status, so only the text shows that
 # an instance which is still UP is slow, has timed out, or responds with an error.
 _WARNING = r"(it is slow, |no response within |[A-Z]+ https?://\S+: [45]\d\d)[^:]*"

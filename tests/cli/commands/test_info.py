@@ -105,6 +105,23 @@ def test_deaths_and_losses_name_the_commands_that_end_them(answers):
     assert "gossamer accept-loss db --namespace staging --http 127.0.0.1:9\n" in output
 
 
+@pytest.mark.parametrize("blockage", [None, "blocked", "refused"])
+@pytest.mark.parametrize("lost", [[], [{"service": "db"}]])
+@pytest.mark.parametrize("has_loss", [False, True])
+def test_each_remedy_is_named_once_and_two_are_compared(answers, blockage, lost, has_loss):
+    lose(answers, "dead")
+    loss = {"code": "loss", "text": "if they are gone, run 'gossamer accept-loss'"}
+    answers["/v1/info"] |= {
+        "compare_and_set": blockage,
+        "lost_services": lost,
+        "reasons": [loss] * has_loss,
+    }
+    output, has_choice = gossamer("info").out, bool(lost or has_loss)
+    assert output.count("gossamer forget") == 1
+    assert output.count("gossamer accept-loss") == output.count("if unsure") == has_choice
+    assert output.count("never forget them during a partition") == (has_choice or bool(blockage))
+
+
 def test_a_mesh_without_a_live_seed_is_not_well(answers):
     answers["/v1/info"] = {**INFO, "no_live_seed": True}
     sentence, line, *_ = gossamer("info").out.splitlines()

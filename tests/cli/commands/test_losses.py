@@ -9,6 +9,7 @@ from virtual.canned_peer import canned_peer
 
 from gossamer.cli.commands.instance_changes import accept_loss
 from gossamer.cli.commands.lookup import note_doubt
+from gossamer.cli.common.overview import Overview
 
 
 @pytest.fixture(autouse=True)
@@ -51,6 +52,31 @@ def test_a_terminal_breaks_a_note_between_words_but_not_in_a_command(capsys, mon
         "vanished; if they are gone, run",
         "'gossamer accept-loss'.",
     ]
+
+
+CUT_OFF = "this peer may be cut off; see 'gossamer info'"
+
+
+@pytest.mark.parametrize(
+    ("codes", "partition", "clauses"),
+    [
+        (["isolated", "loss", "unverified"], "", [CUT_OFF]),
+        (["loss", "disk"], "Suspected partition", [CUT_OFF, "about disk"]),
+        (
+            ["unverified"],
+            "Suspected partition",
+            ["some instances may be gone; see 'gossamer info'"],
+        ),
+        (["disk"], "Suspected partition", ["about disk"]),
+        (["unverified"], "", ["about unverified"]),
+    ],
+)
+def test_the_reasons_of_a_partition_are_one_warning(capsys, codes, partition, clauses):
+    reasons = [{"code": code, "text": f"about {code}"} for code in codes]
+    note_doubt({"reasons": reasons}, Overview(partition))
+    warnings = [f"This response is degraded: {clause}" for clause in clauses]
+    lines = filter(None, [partition, *warnings])
+    assert capsys.readouterr().err.splitlines() == [f"{line}." for line in lines]
 
 
 def test_forget_passes_a_warning_on_and_succeeds(monkeypatch):

@@ -271,6 +271,21 @@ async def test_settled_deaths_that_block_compare_and_set_are_reported(autojump_c
         await first.kv.put("k", "x", cas=0)
 
 
+async def test_problems_that_suggest_two_commands_say_once_which_is_safe(autojump_clock):
+    async with open_town() as town:
+        first, _, plain, mailer = await town.start_many(4)
+        mailer.register("mail", port=25)
+        await trio.sleep(5)
+        plain.abort()
+        await until(lambda: first.info().members["dead"], 60)
+        assert "If unsure" not in str(await problems(first))
+        mailer.abort()
+        await until(lambda: first.info().lost_services, 60)
+        causes = " ".join(problem["cause"] for problem in await problems(first))
+        assert causes.count("If unsure, wait, or use only accept-loss") == 1
+        assert causes.count("Never forget members during a partition") == 1
+
+
 async def test_a_refusal_is_no_alarm_in_a_later_partition(autojump_clock):
     async with open_town() as town:
         peer, *others = await town.start_many(3)

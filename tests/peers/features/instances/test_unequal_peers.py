@@ -1,0 +1,59 @@
+"""Peers with different settings, releases and keys agree on the instances that they share."""
+
+import pytest
+from campaigns.mixed.plans import CALLS, FAULTS, Plan, Step, plan_of
+from campaigns.mixed.runs import run, shrink
+from campaigns.peer_settings import CHOICES
+
+from gossamer.peers.state.registry.entries import _record_copies
+from gossamer.peers.state.registry.writes import RemoteOpQueue
+
+SEEDS = range(8)
+
+
+def _case(seed):
+    """Git extracts an earlier release."""
+    return pytest.param(seed, marks=[pytest.mark.processes] if plan_of(seed).releases else [])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", [_case(seed) for seed in SEEDS])
+def test_random_histories_end_in_agreement(seed, autojump_clock):
+    """The fixture tells CI not to retry it."""
+    assert run(plan_of(seed)) is None
+
+
+def test_these_seeds_bring_every_setting_and_every_step():
+    plans = [plan_of(seed) for seed in SEEDS]
+    hosts = [host for plan in plans for host in plan.hosts]
+    assert {name for host in hosts for name in host} == {*CHOICES, "release", "keys"}
+    assert {step.kind for plan in plans for step in plan.steps} == {*CALLS, *FAULTS} - {"rest"}
+
+
+@pytest.fixture
+def one_attempt(monkeypatch):
+    monkeypatch.setattr("campaigns.mixed.invariants._SETTLING", (0,))
+
+
+def _register(service, host, **fields):
+    return Step(service, "register", host, {"address": "10.9.0.1", "source": "http", **fields})
+
+
+@pytest.mark.long
+def test_a_copy_that_forgets_its_supplier_is_found_and_shrunk(monkeypatch, one_attempt):
+    monkeypatch.setattr(_record_copies, "with_supplier", lambda record, _owner: record)
+    needed = [_register("s", 1, lifetime="permanent"), Step("", "end", 1, "stops")]
+    hosts = [{"zone": "z1"}, {}]
+    plan = Plan(0, hosts, [_register("other", 0), Step("", "wait", 0, 5), *needed])
+    breach = run(plan)
+    assert (breach.what, breach.service) == ("its zone is from nowhere", "s")
+    assert shrink(plan, breach) == Plan(0, hosts, needed)
+
+
+@pytest.mark.long
+def test_a_queue_that_never_rests_is_found(monkeypatch, one_attempt):
+    monkeypatch.setattr(RemoteOpQueue, "make_room", lambda *_: True)
+    steps = [_register(service, 1, lifetime="ttl") for service in "ab"]
+    steps += [Step("", "end", 1, "crashes"), Step("", "wait", 0, 5)]
+    steps += [Step(service, "deregister", 0) for service in "ab"]
+    assert run(Plan(0, [{"overrides": 1}, {}], steps)).what == "the writes go on"

@@ -43,6 +43,14 @@ def test_steps_of_most_clocks_break_no_promise_beyond_their_window(seed):
     assert max(step.window_end for step in history.steps) < history.rounds[-1].start
 
 
+@pytest.mark.long
+@pytest.mark.parametrize(("seed", "options"), [(31, "--steps"), (32, "")])
+def test_unequal_peers_break_no_promise(seed, options):
+    plan = plan_of(seed, *options.split())
+    assert {"zone" in host for host in plan.settings} == {False, True}
+    assert not run(plan).breaches
+
+
 # Each names its faults, since the faults of a seed change with the generator.
 REGRESSIONS = {
     "restart, then outage": (7688, "restart outage", ""),

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Sequence
 from random import Random
 
+from campaigns.peer_settings import draw_settings
 from tests.chaos.__main__ import say
 from tests.chaos.checker import Breach, tell_calls
 
@@ -18,6 +19,10 @@ from .clock_faults import CLOCK_KINDS, STEP_KINDS, choose_clock_rounds, choose_s
 from .plan import Plan, Turn, shrink
 from .run import KINDS, run
 from .site import HOSTS
+
+# The last two digits of the seeds with unequal peers; no test had pinned such a seed.
+_UNEQUAL = range(30, 60)
+_VARIED = ("profile", "probe_interval", "preserve_for", "preserve_share")
 
 
 def make_plan(seed: int, options: argparse.Namespace) -> Plan:
@@ -29,7 +34,22 @@ def make_plan(seed: int, options: argparse.Namespace) -> Plan:
     releases = tuple(options.release if host in older else None for host in HOSTS)
     has_ballast = options.ballast == "always" or (options.ballast == "some" and seed % 5 == 4)
     ballast = choose_ballast(seed) if has_ballast else None
-    return Plan(seed, tuple(enumerate(kinds, 1)), tuple(subjects), releases, ballast=ballast)
+    is_unequal = options.unequal == "always" or (
+        options.unequal == "some" and seed % 100 in _UNEQUAL
+    )
+    settings = _choose_settings(seed, releases) if is_unequal else ()
+    rounds = tuple(enumerate(kinds, 1))
+    return Plan(seed, rounds, tuple(subjects), releases, ballast=ballast, settings=settings)
+
+
+def _choose_settings(seed: int, releases: Sequence[str | None]) -> tuple[dict, ...]:
+    """Return unequal settings. A release with a zone may end beside a peer without one."""
+    rng = Random(f"{seed} settings")
+    hosts = draw_settings(rng, len(HOSTS), _VARIED)
+    for host, release in zip(hosts, releases, strict=True):
+        if release or rng.random() < 0.5:
+            host["zone"] = ""
+    return tuple(hosts)
 
 
 def _choose_rounds(seed: int, options: argparse.Namespace) -> list[str]:
@@ -73,6 +93,12 @@ def read_options(arguments: list[str]) -> argparse.Namespace:
         choices=["never", "some", "always"],
         default="some",
         help="add hundreds of bystanders (default: some, which is seeds 4, 9, 14, ...)",
+    )
+    add(
+        "--unequal",
+        choices=["never", "some", "always"],
+        default="some",
+        help="draw each peer's settings (default: some, which is seeds 30 to 59, 130 to 159, ...)",
     )
     add("--release", metavar="COMMIT", help="some hosts run this release")
     add("--older", type=int, choices=range(1, len(HOSTS) + 1), help="how many (default: random)")

@@ -39,6 +39,8 @@ class Plan:
     turns: tuple[Turn, ...] | None = None
     """The only turns in which clients decide; None for all."""
     ballast: Ballast | None = None
+    settings: tuple[dict, ...] = ()
+    """What each host has in place of the usual settings; empty if all are equal."""
 
 
 def shrink(plan: Plan, subject: str, fails: Callable[[Plan], Sequence[Turn] | None]) -> Plan:
@@ -48,6 +50,8 @@ def shrink(plan: Plan, subject: str, fails: Callable[[Plan], Sequence[Turn] | No
     """
     if plan.ballast and fails(light := replace(plan, ballast=None)) is not None:
         plan = light
+    if plan.settings and fails(equal := replace(plan, settings=())) is not None:
+        plan = equal
     if subject and fails(alone := replace(plan, subjects=(subject,))) is not None:
         plan = alone
     rounds = _minimize(plan.rounds, lambda kept: fails(replace(plan, rounds=kept)) is not None)

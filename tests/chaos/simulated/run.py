@@ -54,7 +54,7 @@ class Result(NamedTuple):
 
 def run(plan: Plan, traced: str = "") -> Result:
     """Bring the rounds of a plan, until one of them breaks a promise."""
-    site = SimulatedSite(plan.seed, plan.releases)
+    site = SimulatedSite(plan.seed, plan.releases, plan.settings)
     turns: list[Turn] = []
     try:
         with strictly(), forcing_paths(plan.seed, plan.ballast):

@@ -55,6 +55,12 @@ def unix_listeners() -> Iterator[int]:
     return (int(row[6]) for row in _rows("unix") if row[3:4] == [_UNIX_LISTEN])
 
 
+def unix_listener_names() -> Iterator[str]:
+    """Yield the address of each Unix listener, up to its first space; an abstract one has `@`."""
+    rows = (row for row in _rows("unix") if row[3:4] == [_UNIX_LISTEN])
+    return (name.decode(errors="replace") for row in rows for name in row[7:8])
+
+
 def socket_inodes(pid: int) -> Iterator[int]:
     """Yield the sockets of a process; raises `PermissionError` for another user's."""
     with suppress(FileNotFoundError):  # it has exited

@@ -14,7 +14,7 @@ from urllib.request import urlopen
 
 import pytest
 from real import processes
-from real.needed import outside_ci
+from real.needed import outside_ci, sampled
 from real.ports import free_port
 from real.web_servers import documented, filled_registry, servers_in
 
@@ -23,7 +23,8 @@ from gossamer import PeerConfig, run_in_thread
 _LIMIT = 90
 eventually = partial(processes.eventually, limit=_LIMIT, pause=0.05)
 
-# The route evaluates an expression. The import lasts while the file `loading` exists.
+# The route evaluates an expression. The import waits before `register` while the file `importing`
+# exists, and after it while `loading` exists.
 _APPLICATION = """
 import multiprocessing, os, time
 from pathlib import Path
@@ -32,6 +33,9 @@ from gossamer import PeerConfig
 from gossamer.client import attach
 from gossamer.contrib.flask import register
 
+Path(f"importing-{{os.getpid()}}").touch()
+while os.path.exists("importing"):
+    time.sleep(0.05)
 app = Flask(__name__)
 register(app, {peer}, {service!r}, port={port}, {fields})
 Path(f"imported-{{os.getpid()}}").touch()
@@ -48,6 +52,11 @@ def evaluate():
     peer = request.environ["gossamer.peer"]
     peer.choose("payments")
     return [eval(request.get_data())]
+"""
+_ASGI_EVALUATES = """
+@app.post("/")
+async def evaluate(request: Request) -> list[str]:
+    return [eval(await request.body(), {"peer": request.app.state.peer})]
 """
 
 
@@ -90,8 +99,8 @@ class Shop:
         os.kill(*((self.server.pid, signal.SIGHUP) if reload else (old, signal.SIGTERM)))
         eventually(lambda: self.evaluate("os.getpid()") != old and not _is_running(old))
 
-    def await_imports(self, count):
-        eventually(lambda: len(list(self.directory.glob("imported-*"))) >= count)
+    def await_imports(self, count, stage="imported"):
+        eventually(lambda: len(list(self.directory.glob(f"{stage}-*"))) >= count)
 
     def statuses(self):
         return [instance.status for instance in self.registry.lookup(self.service, all=True)]
@@ -124,11 +133,11 @@ class Shop:
             assert self.statuses() == [*statuses]
             time.sleep(0.05)
 
-    def keepers(self):
+    def keepers(self, session=None):
         pids = []
         for process in Path("/proc").glob("[0-9]*"):
             with suppress(OSError):
-                is_ours = os.getsid(int(process.name)) == self.server.pid
+                is_ours = os.getsid(int(process.name)) == (session or self.server.pid)
                 if is_ours and b"gossamer keeper" in (process / "cmdline").read_bytes():
                     pids.append(int(process.name))
         return pids
@@ -359,6 +368,131 @@ def test_a_new_master_stays_out_of_service(shop, take_out, put_back):
     eventually(lambda: len(shop.keepers()) == 1)
     shop.stays("OUT_OF_SERVICE")
     shop.evaluate(put_back.format(shop.service, shop.id))
+    shop.becomes("UP")
+
+
+class TwoMasters:
+    """Gunicorn as a daemon, which SIGWINCH needs; each release has its number in `metadata`."""
+
+    def __init__(self, shop, peer, options):
+        self._shop, self._peer, self._options = shop, peer, options
+
+    def start(self):
+        shop = self._shop
+        shop.write(self._peer, "metadata={'v': '1'}, linger=0")
+        (shop.directory / "serve.py").write_text("from gunicorn.app.wsgiapp import run\nrun()")
+        options = "--daemon", "--pid", "pid", "--error-logfile", "log", "--capture-output"
+        shop.start("serve", "shop:app", "-b", f"127.0.0.1:{shop.port}", *options, *self._options)
+        shop.becomes("UP")
+        self.old = self._read_pid("pid")
+        self._session = os.getsid(self.old)
+
+    def upgrade(self):
+        self._shop.write(self._peer, "metadata={'v': '2'}, linger=0,")  # another size, for pyc
+        os.kill(self.old, signal.SIGUSR2)
+        self.new = self._read_pid("pid.2")
+
+    def _read_pid(self, name):
+        file = self._shop.directory / name
+        eventually(lambda: file.exists() and file.read_text())
+        return int(file.read_text())
+
+    def keepers(self):
+        return self._shop.keepers(session=self._session)
+
+    def instance(self):
+        return self._shop.registry.find(self._shop.service, self._shop.id)
+
+
+@pytest.fixture
+def masters(shop, request):
+    """The parameter has Gunicorn's options, and perhaps the word `attach`."""
+    options = request.param.removeprefix("attach").split()
+    is_attached = request.param.startswith("attach")
+    masters = TwoMasters(shop, f"attach({shop.http!r})" if is_attached else None, options)
+    with shop.host_peer():
+        masters.start()
+        group = os.getpgid(masters.old)
+        try:
+            yield masters
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(group, signal.SIGKILL)
+
+
+@pytest.mark.parametrize("masters", sampled(["", "attach", "--preload"], in_ci=[""]), indirect=True)
+@pytest.mark.parametrize("how", sampled(["override", "peer.drain"], in_ci=["override"]))
+def test_a_server_stays_drained_if_the_old_master_stops_early(shop, masters, how):
+    if how == "override":
+        shop.registry.set_status(shop.service, shop.id, "OUT_OF_SERVICE")
+    else:
+        shop.evaluate("peer.drain()")
+    statuses = ["OUT_OF_SERVICE"] if how == "override" else []
+    shop.becomes(*statuses)
+    (shop.directory / "importing").touch()
+    os.kill(masters.old, signal.SIGUSR2)
+    shop.await_imports(2, "importing")
+    os.kill(masters.old, signal.SIGTERM)
+    eventually(lambda: not _is_running(masters.old))
+    shop.stays(*statuses)
+    (keeper,) = masters.keepers()
+    (shop.directory / "importing").unlink()
+    while _is_running(keeper):
+        shop.stays(*statuses)
+    shop.stays(*statuses)
+    assert shop.evaluate("1")
+
+
+@pytest.mark.parametrize("masters", sampled(["", "attach"], in_ci=[]), indirect=True)
+def test_a_rollback_restores_the_fields_of_the_old_release(shop, masters):
+    shop.evaluate(f"peer.report({shop.service!r}, {shop.id!r}, 'DOWN').id")
+    masters.upgrade()
+    eventually(lambda: masters.instance().metadata == {"v": "2"})
+    shop.becomes("UP")
+    os.kill(masters.new, signal.SIGTERM)
+    eventually(lambda: masters.instance().metadata == {"v": "1"})
+    shop.stays("UP")
+    assert masters.instance().metadata == {"v": "1"}
+
+
+@pytest.mark.parametrize("masters", sampled(["", "attach"], in_ci=[]), indirect=True)
+def test_an_old_master_without_workers_marks_nothing(shop, masters):
+    masters.upgrade()
+    eventually(lambda: masters.instance().metadata == {"v": "2"})
+    for number in (signal.SIGWINCH, signal.SIGTERM):
+        os.kill(masters.old, number)
+        for _ in range(3):
+            shop.stays("UP")
+            assert not masters.instance().failing_reason
+    eventually(lambda: len(masters.keepers()) == 1)
+    assert masters.instance().metadata == {"v": "2"}
+
+
+@outside_ci
+@pytest.mark.parametrize("helper", ["asgi", "wsgi"])
+def test_uvicorn_keeps_a_report_with_a_further_worker_but_not_at_a_reload(shop, helper):
+    shop.write()
+    if helper == "asgi":
+        program = documented("asgi", shop.service, str(shop.port), shop.seed)
+        (shop.directory / "shop.py").write_text(program + _ASGI_EVALUATES)
+    options = "--workers", "2", "--timeout-worker-healthcheck", "90"
+    interface = "--interface", "wsgi" if helper == "wsgi" else "auto"
+    server = shop.start("uvicorn", "shop:app", "--port", str(shop.port), *options, *interface)
+
+    def workers():
+        asked = shop.registry.query("load", service=shop.service, timeout=30).no_handler
+        return {name for name in asked if "keeper" not in name}
+
+    shop.becomes("UP")
+    eventually(lambda: len(workers()) == 2)
+    shop.evaluate(f"peer.report({shop.service!r}, {shop.id!r}, 'OUT_OF_SERVICE').id")
+    shop.becomes("OUT_OF_SERVICE")
+    for number, count in ((signal.SIGTTIN, 3), (signal.SIGTTOU, 2)):
+        server.send_signal(number)
+        eventually(lambda count=count: len(workers()) == count)
+        shop.stays("OUT_OF_SERVICE")
+        shop.stays("OUT_OF_SERVICE")
+    server.send_signal(signal.SIGHUP)
     shop.becomes("UP")
 
 

@@ -1,6 +1,7 @@
 """The keeper's verdicts on a service, in any order of its workers' events."""
 
 import socket
+from dataclasses import replace
 from itertools import permutations
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -9,9 +10,10 @@ import pytest
 
 from gossamer.peers.model.failing import NO_WORKER
 from gossamer.peers.sdk.contrib import kept_service
-from gossamer.peers.sdk.contrib.desired_state import Phase, Spec
+from gossamer.peers.sdk.contrib.desired_state import Decisions, Phase, Removal, Spec
 from gossamer.peers.sdk.contrib.keeper_protocol import send
 from gossamer.peers.sdk.contrib.kept_service import KeptService, Worker
+from gossamer.peers.sdk.contrib.rolling_reload import RollingReload
 
 
 @pytest.mark.parametrize("loads", ["before its hello", "later", "never"])
@@ -72,3 +74,44 @@ def test_a_worker_that_never_attaches_delays_its_server_for_a_limited_time(monke
     for now, expected in ((3600, Phase.LOADING), (3609, Phase.LOADING), (3611, Phase.LOADED)):
         clock.monotonic = lambda now=now: now
         assert phase() is expected
+
+
+@pytest.mark.parametrize(
+    ("events", "is_reload"),
+    [
+        pytest.param("+b +c stop-a", True, id="SIGHUP"),
+        pytest.param("+b +c 60 +d stop-a", True, id="SIGTTIN, SIGHUP"),
+        pytest.param("+b stop-b 60 +c stop-a", True, id="SIGTTOU, SIGHUP"),
+        pytest.param("+b kill-a +c +d stop-b", True, id="recycled, SIGHUP"),
+        pytest.param("+b stop-a", False, id="SIGTERM after the start"),
+        pytest.param("+b +c stop-c", False, id="SIGTTIN, SIGTTOU"),
+        pytest.param("+b +c kill-a +d stop-c", False, id="SIGTTIN, recycled, SIGTTOU"),
+        pytest.param("+b +c 60 stop-a +d", False, id="SIGTTIN, SIGTERM"),
+        pytest.param("+b +c signal-c stop-a", False, id="SIGTTIN, the server stops"),
+    ],
+)
+def test_only_an_exit_just_after_a_further_worker_shows_a_reload_of_uvicorn(events, is_reload):
+    """The server has two workers, of which `a` has come."""
+    rolling, now, reloads = RollingReload(missing=1), 0, []
+    workers = {"a": SimpleNamespace(loaded_at=0, signalled_at=None)}
+    for event in events.split():
+        if event.isdecimal():
+            now += int(event)
+        elif event.startswith("+"):
+            workers[event[1]] = SimpleNamespace(loaded_at=now, signalled_at=None)
+            rolling.note_arrival(workers[event[1]], Decisions())
+        else:
+            kind, name = event.split("-")
+            workers[name].signalled_at = None if kind == "kill" else now
+            if kind != "signal":
+                reloads.append(rolling.note_exit(workers[name]))
+    assert any(reloads) == is_reload
+
+
+def test_a_reload_that_shows_late_keeps_what_the_new_worker_has_decided():
+    before = Decisions(("DOWN", None), {"weight": 5}, Removal.DEREGISTERED, ("disk", None))
+    assert before.after_reload_since(before) == before.after_reload()
+    repeated = replace(before, changes={"weight": 5})
+    assert repeated.after_reload_since(before) == Decisions(
+        changes={"weight": 5}, maintenance=("disk", None)
+    )

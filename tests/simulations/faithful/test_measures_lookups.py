@@ -183,3 +183,44 @@ def test_living_instances_behind_a_partition_are_counted_apart() -> None:
 
     assert (found.wrong, found.missing_behind_cut) == (0, 0)
     assert (found.unreachable, found.unreachable_verified) == (2, 1)
+
+
+def overload(world: World, peer: int) -> None:
+    """Give a peer a reason that has nothing to do with any service."""
+    world.peers[peer].gossip.lagged(1.0, world.now)
+    world.peers[peer].drain()
+
+
+def test_a_reason_marks_the_lack_of_a_service_that_the_peer_does_not_know() -> None:
+    world, answers = make()
+    register(world, 0, "s-1")
+    world.mesh.run_for(LATENCY / 2)
+    assert answers.unmarked_pairs == 2
+    overload(world, 1)
+    assert (answers.wrong_pairs, answers.unmarked_pairs) == (2, 1)
+    world.mesh.run_for(0.2)
+    assert answers.result().wrong_unmarked_for.mean == pytest.approx(0.75 * LATENCY)
+
+
+def test_reasons_belong_to_a_process() -> None:
+    world = World(Scenario(name="test", summary="", peers=3, duration=10.0), None)
+    world.add_converged_peers(3)
+    overload(world, 1)
+    reasons = world.measure().answers.reasons
+    assert reasons.degraded == {1: ("overloaded",)}
+    world.crash(1)
+    assert reasons.degraded == {}
+    world.start(1)
+    assert reasons.degraded == {1: ("not-joined",)}
+
+
+def test_a_reason_can_end_without_an_event_of_the_core() -> None:
+    """Here the lease of a dead owner expires."""
+    world, answers = make()
+    leased = Registration(service="s", id="s-1", port=80, ttl=5, source="http")
+    world.act(0, lambda registry, now: registry.register(leased, now))
+    world.mesh.run_for(0.2)
+    world.crash(0)
+    world.mesh.run_until(lambda: answers.reasons.degraded.get(1) == ("unverified",), 5, 0.01)
+    world.mesh.run_until(lambda: not world.states[1].registry.reasons, 10, 0.01)
+    assert 1 not in answers.reasons.degraded

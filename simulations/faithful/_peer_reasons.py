@@ -1,8 +1,8 @@
 """The reasons for which each peer's lookups are degraded."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
-from gossamer.gossip import Reason
+from gossamer.gossip import Reason, Signal
 
 Codes = tuple[str, ...]
 
@@ -13,7 +13,7 @@ class PeerReasons:
     def __init__(self) -> None:
         self.degraded: dict[int, Codes] = {}
         """The sorted codes of each peer that has any."""
-        self.on_change: Callable[[int, Codes], None] = lambda peer, codes: None
+        self.changed = Signal[[int, Codes]]()
 
     def update(self, peer: int, reasons: Sequence[Reason]) -> bool:
         """Set the reasons of a peer; return whether they have changed."""
@@ -24,7 +24,7 @@ class PeerReasons:
             self.degraded[peer] = codes
         else:
             del self.degraded[peer]
-        self.on_change(peer, codes)
+        self.changed(peer, codes)
         return True
 
     def stopped(self, peer: int) -> None:

@@ -173,6 +173,15 @@ def test_reasons_are_whole_where_there_is_room(mesh: MeshView, width: int, heigh
     assert right_of(lines, "DOWN by").startswith(f"DOWN by p2 ({LONG})")
 
 
+def test_a_partition_has_one_warning(mesh: MeshView) -> None:
+    mesh.info["reasons"] = [{"code": code, "text": LONG} for code in ("loss", "unverified")]
+    mesh.overview = mesh.overview._replace(partition="Suspected partition")
+    partition, warning, following = draw(Screen(mesh))[1:4]
+    assert partition.strip() == "Suspected partition"
+    assert warning.strip() == "degraded: this peer may be cut off; see 'gossamer info'"
+    assert "degraded" not in following
+
+
 def test_many_instances_have_a_line_each(mesh: MeshView) -> None:
     """The reasons are cut then, and the frame still fits the terminal."""
     mesh._service = "shop"

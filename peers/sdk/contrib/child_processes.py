@@ -11,6 +11,7 @@ Such a child runs the application's `register` once more in these ways:
 
 It may still be the server, as with `Process(target=app.run)`. Nothing tells that before it binds
 the port, so its helper starts only then. A worker that a known server loads is not such a child.
+If it binds in another way, as gevent does, the parent's helper lists it (`who_listens`).
 """
 
 import socket
@@ -53,9 +54,12 @@ def _watch_binds() -> None:
 
     def bind_and_start(self: socket.socket, address: Any, /) -> None:
         bind(self, address)
-        if self.family in (socket.AF_INET, socket.AF_INET6):
-            starts = _starts.get(address[1])
-            while starts:
-                starts.pop(0)()
+        if self.family not in (socket.AF_INET, socket.AF_INET6):
+            return
+        starts = _starts.pop(address[1], ())
+        if not _starts and socket.socket.bind is bind_and_start:
+            socket.socket.bind = bind  # type: ignore[method-assign]
+        for start in starts:
+            start()
 
     socket.socket.bind = bind_and_start  # type: ignore[assignment]

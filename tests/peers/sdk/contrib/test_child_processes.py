@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import socket
 from urllib.request import urlopen
 
 import pytest
@@ -15,6 +16,7 @@ from real.processes import eventually
 from real.web_servers import servers_in
 
 from gossamer import PeerConfig, run_in_thread
+from gossamer.peers.sdk.contrib.child_processes import when_bound
 from gossamer.peers.system.local_ports import is_open
 
 pytestmark = [pytest.mark.extras, pytest.mark.processes, pytest.mark.long]
@@ -78,8 +80,20 @@ def serve():
     from wsgiref.simple_server import make_server
     make_server("127.0.0.1", PORT, app).serve_forever()
 
+def serve_with_gevent():
+    from gevent.pywsgi import WSGIServer
+    WSGIServer(("127.0.0.1", PORT), app).serve_forever()
+
+def serve_with_uvloop():
+    import uvicorn
+    uvicorn.run(app, port=PORT, loop="uvloop", interface="wsgi")
+
 if __name__ == "__main__":
-    if os.environ.get("IN_CHILD"):
+    if target := os.environ.get("JOINED_CHILD"):
+        child = context.Process(target=globals()[target])
+        child.start()
+        child.join()
+    elif os.environ.get("IN_CHILD"):
         context.Process(target=serve).start()
     else:
         serve()
@@ -192,6 +206,15 @@ def test_a_child_that_serves_is_listed_although_its_parent_is_exiting(shop, meth
 
 
 @outside_ci
+@pytest.mark.parametrize("method", ["forkserver", "spawn"])
+@pytest.mark.parametrize("library", ["gevent", "uvloop"])
+def test_a_child_that_serves_with_other_sockets_is_listed(shop, method, library):
+    pytest.importorskip(library)
+    shop.run("flask", method, "shop", JOINED_CHILD=f"serve_with_{library}")
+    assert is_open("127.0.0.1", shop.port)
+
+
+@outside_ci
 @pytest.mark.parametrize("method", _METHODS)
 def test_a_child_that_serves_its_parents_socket_is_listed(shop, method):
     shop.run("flask", method, "prefork")
@@ -202,3 +225,14 @@ def test_a_child_that_serves_its_parents_socket_is_listed(shop, method):
 def test_workers_whose_main_module_imports_the_application_stay_listed(shop):
     shop.run("flask", "spawn", "launcher")
     assert shop.get("look_up") == 1
+
+
+@pytest.mark.sockets
+def test_bind_is_wrapped_only_until_the_last_port_is_bound():
+    original, ports, started = socket.socket.bind, [free_port(), free_port()], []
+    for port in ports:
+        when_bound(port, lambda port=port: started.append(port))
+    for port in (0, *ports):
+        assert socket.socket.bind is not original
+        socket.create_server(("127.0.0.1", port)).close()
+    assert (started, socket.socket.bind) == (ports, original)

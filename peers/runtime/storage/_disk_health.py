@@ -15,9 +15,14 @@ from gossamer.peers.system.files import waiting_for_disk
 from gossamer.peers.system.log import logger
 
 from ._data_directory import DataDirectory
+from ._database import NoSharedMappings
 
 # In seconds.
 _HANGS_AFTER = 10.0
+_REPAIR = (
+    "; until that works again, a restart would lose new changes: free some space, or repair the"
+    " disk"
+)
 
 
 class DiskHealth:
@@ -86,12 +91,8 @@ class DiskHealth:
         if self.reason is not None:
             return
         self.reason = Reason("disk", f"this peer cannot write to its data directory: {error}")
-        logger.warning(
-            "%s; until that works again, a restart would lose new changes: free some space, or"
-            " repair the disk",
-            self.reason.text,
-            extra=self._storage.extra,
-        )
+        advice = "" if isinstance(error, NoSharedMappings) else _REPAIR
+        logger.warning("%s%s", self.reason.text, advice, extra=self._storage.extra)
         # A restart on a disk that still fails does not make its data younger.
         if not self._has_view() and self._storage.signed is not None:
             with suppress(OSError):

@@ -6,6 +6,7 @@ import shutil
 import sqlite3
 import subprocess
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -331,3 +332,28 @@ async def test_a_moved_directory_loses_no_write(autojump_clock, tmp_path, is_mov
 
         peer = await town.start(1, data_dir=moved)
         assert [peer.kv.get(key).value for key in ("early", "late")] == [b"1", b"2"]
+
+
+@pytest.mark.parametrize(
+    ("code", "ending"),
+    [
+        (sqlite3.SQLITE_IOERR_SHMMAP, "into shared memory; move the directory to a local one"),
+        (sqlite3.SQLITE_IOERR_WRITE, "free some space, or repair the disk"),
+    ],
+)
+async def test_a_file_system_without_shared_mappings_is_named(
+    autojump_clock, tmp_path, monkeypatch, caplog, code, ending
+):
+    class Connection(sqlite3.Connection):
+        def execute(self, *_):
+            error = sqlite3.OperationalError("disk I/O error")
+            error.sqlite_errorcode = code
+            raise error
+
+    monkeypatch.setattr(sqlite3, "connect", partial(sqlite3.connect, factory=Connection))
+    async with open_town() as town:
+        peer = await town.start(1, data_dir=tmp_path)
+        _register(peer, "a")
+        await until(lambda: _has_disk_reason(peer), 5)
+    (line,) = (line for line in caplog.messages if "cannot write" in line)
+    assert line.endswith(ending)

@@ -1,11 +1,13 @@
 """Errors name what the user meant: for the words of other tools, and for half of an instance."""
 
 import re
+from unittest.mock import Mock
 
 import pytest
 from real.command_line import gossamer
 
 from gossamer import ConfigError, PeerConfig
+from gossamer.cli.common.client import PeerClient
 from gossamer.simulations import ScenarioError, load_scenario
 
 
@@ -81,3 +83,12 @@ def test_a_check_without_a_kind_suggests_http(target):
     result = gossamer("register", "web", "--port", "80", "--check", target)
     assert result.code == 2
     assert f"did you mean http={target}?" in result.err
+
+
+@pytest.mark.parametrize(("port", "is_named"), [(7940, True), (7941, True), (8761, False)])
+def test_a_gossip_port_in_http_is_named(monkeypatch, port, is_named):
+    monkeypatch.setattr(PeerClient, "_connection", Mock(side_effect=ConnectionResetError))
+    result = gossamer("members", "--http", f"10.0.0.7:{port}")
+    assert result.code == 3
+    assert (f"{port} is usually a gossip port" in result.err) == is_named
+    assert ("start one" in result.err) != is_named

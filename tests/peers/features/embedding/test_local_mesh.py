@@ -118,3 +118,22 @@ async def test_meshes_of_slow_programs_merge_without_a_warning(autojump_clock, c
             break
     assert "have merged" in caplog.text
     assert "WARNING" not in caplog.text
+
+
+async def test_info_shows_a_host_that_a_seed_on_loopback_refuses(autojump_clock):
+    async with open_town() as town:
+        seed = await town.start(1, advertise="127.0.0.1:7940")
+        await town.start(2)
+        await until(lambda: seed.info().refused, 30)
+        (refusal,) = seed.info().refused
+        assert "last from 10.0.0.2" in refusal
+        assert "which is loopback: give this peer an address" in refusal
+
+
+async def test_a_local_program_is_no_problem_for_a_mesh_of_several_hosts(autojump_clock, caplog):
+    caplog.set_level("DEBUG", "gossamer")
+    async with open_town() as town:
+        seed = await town.start(1, ip="127.0.0.1", advertise="10.0.0.1:7940")
+        program = await start(town, 2)
+        await until(lambda: "which is loopback: give that peer" in caplog.text, 60)
+        assert seed.info().refused == program.info().refused == ()

@@ -347,3 +347,19 @@ def test_a_partition_between_peers_is_a_rule_like_any_other() -> None:
         mesh.run_for(20.0)
         assert set(mesh.seen(mesh["p0"]).values()) == {Status.DEAD}
     mesh.run_until(mesh.complete, 5.0)
+
+
+@pytest.mark.long
+def test_equal_halves_ask_for_no_confirmations():
+    mesh = Mesh(1, trace=False)
+    peers = mesh.settle(6)
+    pinged = []
+    contacts = peers[0].gossip.inside.contacts
+    contact = contacts.contact
+    contacts.contact = lambda row, first: pinged.append(row.status) or contact(row, first)
+    mesh.cut(peers[:3], peers[3:])
+    mesh.run_until(lambda: peers[0].gossip.others_living == 2, 60)
+    mesh.run_for(15)
+    pinged.clear()
+    mesh.run_for(300)
+    assert set(pinged) == {Status.DEAD}

@@ -132,6 +132,18 @@ def test_a_member_that_was_overheard_has_as_good_as_answered():
     assert judge.paths.mock_calls == []
 
 
+@pytest.mark.parametrize("is_unreached", BOTH)
+@pytest.mark.parametrize(("accused_ago", "status"), [(0.9, Status.SUSPECT), (1.1, Status.ALIVE)])
+def test_overhearing_is_no_answer_for_a_prober_that_is_accused(is_unreached, accused_ago, status):
+    judge = Judge()
+    if is_unreached:
+        judge.tell("t", Status.ALIVE, tail=UNREACHED)
+    judge.target.heard = judge.now
+    judge.context.health.accused_at = judge.now - accused_ago
+    judge.conclude(nacks="a")
+    assert judge.target.status is status
+
+
 def test_the_silence_of_an_unverified_member_counts_only_against_itself():
     judge = Judge()
     judge.membership.unverified_members.listed(judge.target)

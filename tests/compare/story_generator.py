@@ -117,7 +117,8 @@ class _Author:
     def _settings(self):
         hosts, size = self._hosts, len(self._hosts)
         # A grace has no effect without a disk.
-        with_disks, needs_grace = self._some(hosts, size, size), "upgrade" in self._theme
+        needs_grace = next(iter(self._theme)) == "upgrade"
+        with_disks = hosts if needs_grace else self._some(hosts, size, size)
         disks = _clause(with_disks, "has a disk")
         grace = f"{disks}; {_clause(with_disks, 'has', 'a restart grace of 30 s')}"
         chances = {
@@ -198,8 +199,8 @@ class _Author:
         return restart
 
     def _upgrade(self):
-        """Restart an owner, within its grace or after it."""
-        host = self._rng.choice([host for hosts in self._homes.values() for host in hosts])
+        """Restart an owner within its grace or after it; mostly that of `o2`, which needs one."""
+        host = self._rng.choice(self._homes[self._rng.choice(["o1", "o2", "o2", "o2", "o3"])])
         how = self._rng.choice(["gracefully", "for a restart"])
         downtime = self._rng.choice([2, 12, 12, 45])
         return f"{host} stops {how}; {downtime} s pass; {host} restarts{_SETTLE}"

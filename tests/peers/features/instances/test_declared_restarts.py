@@ -3,20 +3,24 @@
 import pytest
 import trio
 from virtual.offers import open_interfaces
-from virtual.whole_peers import open_town
+from virtual.whole_peers import open_town, until
+from virtual.whole_regions import open_regions
 
 from gossamer import ConfigError, PeerConfig
-from gossamer.peers.model import Registration
+from gossamer.cli.gateways._pools import Pools
+from gossamer.peers.model import ALL_REGIONS, Lookup, Registration
 from gossamer.peers.runtime.peer import restart_grace
 
 OWN_HOST, OTHER_HOST = "10.0.0.1", "10.0.0.2"
+DECLARING = {"restart_grace": 30, "restart_signal": "SIGINT"}
+IN_US = {"service": "orders", "region": "us"}
 
 
-def register(peer, *ids):
+def register(peer, *ids, **fields):
     for instance_id in ids:
         port = 8000 + ord(instance_id)
         peer.register_or_replace(
-            Registration(service="orders", id=instance_id, port=port, source="http")
+            Registration(service="orders", id=instance_id, port=port, source="http", **fields)
         )
 
 
@@ -50,6 +54,47 @@ async def test_only_the_restart_signal_keeps_calls(
         assert [instance.verified for instance in a.lookup("orders")] == [True, False]
         async with open_interfaces(a) as interfaces:
             await interfaces.assert_offer("orders", called)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("signal", "called"), [("SIGINT", "abc"), ("SIGTERM", "b")])
+async def test_other_regions_learn_of_it(autojump_clock, tmp_path, signal, called):
+    async with open_regions(eu=1, us=1) as world:
+        (caller,), (bridge,) = world["eu"], world["us"]
+        peer = await world.start("us", data_dir=tmp_path, **DECLARING)
+        register(bridge, "b")
+        register(peer, "a", "c")
+        await until(lambda: len(caller.lookup("orders", region="us")) == 3, 10)
+        await stop(peer, signal)
+        chosen = {caller.choose("orders", region="us", policy="round-robin").id for _ in range(6)}
+        assert chosen == set(called)
+        world.cut("us")
+        await until(lambda: not any(each.verified for each in caller.lookup(**IN_US)), 25)
+        assert [each.handover for each in caller.lookup(**IN_US)] == [None] * 3
+
+
+@pytest.mark.long
+async def test_a_gateway_keeps_the_order_of_its_pools(autojump_clock, tmp_path):
+    def pools_at(peer):
+        pools = Pools()
+        for region, each in (None, pools), (ALL_REGIONS, pools.of(ALL_REGIONS)):
+            listed = peer.lookup("orders", all=True, region=region)
+            each.store_lookup(Lookup.from_json(listed.to_json()))
+        queries = {}, {"all": True}, {"near": "west"}, {"region": ALL_REGIONS}
+        return ["".join(each.id for each in pools.lookup("orders", **query)) for query in queries]
+
+    async with open_regions(eu=1, us=1) as world:
+        (abroad,), (bridge,) = world["eu"], world["us"]
+        peer = await world.start("us", data_dir=tmp_path, **DECLARING)
+        register(abroad, "a")
+        register(peer, "b")
+        register(bridge, "c", "e")
+        register(peer, "d", zone="west")
+        await trio.sleep(3)
+        before = pools_at(bridge)
+        await stop(peer, "SIGINT")
+        assert [each.id for each in bridge.lookup("orders") if not each.verified] == ["b", "d"]
+        assert pools_at(bridge) == before == ["bcde", "bcde", "dbce", "bcdea"]
 
 
 @pytest.mark.parametrize("given", ["SIGINT", "sigint", "INT", " int "])

@@ -18,6 +18,8 @@ class StoredIdentity:
         """The ids of the mesh in which the peer was last; empty if unknown."""
         self.seeds: tuple[str, ...] | None = None
         """The seeds that it had in that mesh, as given; None if unknown."""
+        self.had_others = False
+        """Whether the peer has ever had a seed or a member; 0.20.0 and earlier did not store it."""
         self.parted = Parted()
         """The meshes from which operators have parted the peer."""
         self.is_of_another = False
@@ -83,16 +85,15 @@ def mesh_file(
     """Return a follower that writes the ids of the peer's mesh and its `seeds` to disk."""
 
     def handle(_events: Sequence[Event], _: float) -> None:
-        if not gossip.knows_mesh:
-            return  # the mesh of these seeds is not known yet, so keep the earlier one
-        given = tuple(seeds())
-        known = identity.mesh, identity.seeds, identity.parted
-        parted = gossip.splits.remembered
-        if (gossip.mesh_ids, given, parted) == known:
+        known = identity.mesh, identity.seeds, identity.parted, identity.had_others
+        ids, given = identity.mesh, identity.seeds
+        if gossip.knows_mesh:  # else the mesh of these seeds is not known yet: keep the earlier one
+            ids, given, identity.parted = gossip.mesh_ids, tuple(seeds()), gossip.splits.remembered
+        identity.had_others = identity.had_others or bool(gossip.members or seeds())
+        if (ids, given, identity.parted, identity.had_others) == known:
             return
-        identity.parted = parted
         try:
-            identity.save_mesh(gossip.mesh_ids, given)
+            identity.save_mesh(ids, given)
         except GossamerError as error:
             # The peer goes on. Its next life takes the ids of the first peer that it meets.
             report(str(error))

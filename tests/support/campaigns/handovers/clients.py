@@ -50,6 +50,8 @@ class Clients:
             for host in fleet.hosts
             for n, role in enumerate(roles)
         ]
+        for port, entry in enumerate(self.entries, 10_000):
+            entry.port = port  # DNS shows no ids
         fleet.judge.expected += self.entries
 
     def _has_role(self, role):
@@ -80,6 +82,7 @@ class Clients:
         await trio.sleep(SPREAD + max(self._plan.period, CHECK_INTERVAL))
         if any(entry.role == "host-drained" for entry in self.entries):
             await self._fleet.hosts[0].put(f"drains?host={_ADDRESSES['host-drained']}", {})
+        self._fleet.judge.has_begun = True
         for entry in self.entries:
             entry.spreads_until = entry.may_lack_until = now() + SPREAD
             if not entry.role.startswith("late"):
@@ -87,8 +90,11 @@ class Clients:
         await trio.sleep(2 * SPREAD)
 
     def _definition(self, entry):
-        metadata = {"value": entry.value}
-        return {"address": entry.address, "port": PORT, "metadata": metadata, **self._plan.fields}
+        fields = {"metadata": {"value": entry.value}, **self._plan.fields}
+        if "checks" in fields and not self._plan.has_ttl_check:
+            url = f"http://{entry.address}:{PORT}/"
+            fields["checks"] = [{**check, "http": url} for check in fields["checks"]]
+        return {"address": entry.address, "port": entry.port, **fields}
 
     def write_files(self, host):
         if self._family == "file":
@@ -101,7 +107,7 @@ class Clients:
         if self._family == "key":
             host.peer.kv.put(entry.id, entry.value)
         elif self._family == "consul":
-            body = {"ID": entry.id, "Name": SERVICE, "Address": entry.address, "Port": PORT}
+            body = {"ID": entry.id, "Name": SERVICE, "Address": entry.address, "Port": entry.port}
             body["Meta"] = {"value": entry.value}
             body["Check"] = {"TTL": "30s", "DeregisterCriticalServiceAfter": "1m"}
             await host.put("agent/service/register", body, "consul")
@@ -115,15 +121,28 @@ class Clients:
         """As bounds.md says, a peer that is back keeps an ended instance's override to itself."""
         former = entry.former_host
         has_moved = former not in (None, entry.at) and former.peer.is_running
-        if has_moved and entry.role.removeprefix("late-") == "drained":
+        if has_moved and entry.role.removeprefix("late-") == "drained" and not entry.is_listed:
             entry.spreads_until = inf
+            self._fleet.nursery.start_soon(self._drain_again, entry)
+
+    async def _drain_again(self, entry):
+        """Act as an operator who notices the lost drain; that ends its excuse."""
+        while entry.spreads_until == inf:
+            await trio.sleep(SPREAD)
+            if entry.at.is_ready:
+                with suppress(NotFound):  # it has ended with its next peer too
+                    entry.at.peer.set_status(SERVICE, self._name_of(entry), "OUT_OF_SERVICE")
+                    entry.spreads_until = now() + SPREAD
+
+    def _name_of(self, entry):
+        return f"{entry.id}@{entry.address}" if self._family == "consul" else entry.id
 
     async def apply_role(self, entry, host):
         """Drain or remove an entry, as its role says; a key gets a new value for a drain."""
         role, peer = entry.role.removeprefix("late-"), host.peer
         if not entry.is_listed or role not in {"drained", "removed"}:
             return
-        name = f"{entry.id}@{entry.address}" if self._family == "consul" else entry.id
+        name = self._name_of(entry)
         if self._family == "key" and role == "drained":
             entry.value += "1"
             peer.kv.put(name, entry.value)

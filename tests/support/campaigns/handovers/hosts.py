@@ -17,7 +17,8 @@ from gossamer import NotFound
 from gossamer.peers import write_key_file
 from gossamer.peers.runtime.peer import http_front, restart_grace
 
-from .judge import SPREAD
+from .fronts import open_front_clients
+from .judge import SPREAD, Absence
 from .plans import RESTART_GRACE
 
 
@@ -85,6 +86,8 @@ class Fleet:
         self.nursery.start_soon(self.judge.watch, host.peer)
         await self.nursery.start(self._serve, host)
         await host.peer.joined()
+        if absence := self.judge.absences.get(host.peer.name):
+            absence.until = trio.current_time() + SPREAD
         self._set_ready(host, True)
 
     async def stop(self, host, how):
@@ -92,8 +95,11 @@ class Fleet:
         self.judge.note(f"{host} {how}")
         self._set_ready(host, False)
         host.serving.cancel()
+        is_declared = how == "stops" and self.plan.declared and host.peer.config.restart_grace > 0
+        self.judge.absences[host.peer.name] = Absence(how, is_declared)
         if how == "stops":
-            async with restart_grace(host.peer):
+            signal = "SIGINT" if self.plan.declared else "SIGTERM"
+            async with restart_grace(host.peer, [signal]):
                 pass
         if how == "vanishes":
             vanish(self.town.network, host.peer)
@@ -113,6 +119,8 @@ class Fleet:
         peer = await self.town.start(next(self._numbers), join=self._seeds())
         with trio.move_on_after(self.plan.down + SPREAD):
             await self.judge.watch(peer)
+        # It may have become the holder of permanent instances.
+        self.judge.absences[peer.name] = Absence("leaves", False, trio.current_time() + SPREAD)
         peer.request_leave()
 
     def _seeds(self):
@@ -125,6 +133,7 @@ class Fleet:
         elif self.plan.disk:
             settings["data_dir"] = host.data_dir
             settings["restart_grace"] = RESTART_GRACE if self.plan.grace else 0
+            settings["restart_signal"] = "SIGINT" if self.plan.grace else None
         if self.plan.family == "file":
             settings["services_dir"] = host.services_dir
         if self.plan.small_parts:
@@ -144,6 +153,8 @@ class Fleet:
                     client = await stack.enter_async_context(open_client(host.peer))
                     host.apis["consul"] = client._lab
                 task_status.started()
+                async with open_front_clients(host.peer, host.apis["native"]) as clients:
+                    await self.judge.watch_fronts(host.peer, clients)
                 await trio.sleep_forever()
 
     def _set_ready(self, host, is_ready):

@@ -9,8 +9,9 @@ from trio import current_time as now
 from virtual.whole_peers import status, until
 
 from gossamer import NotFound
+from gossamer.peers.state.records import NO_PEER
 
-from .judge import SERVICE, SPREAD
+from .judge import SERVICE, SPREAD, Absence
 
 
 class Operations:
@@ -109,6 +110,8 @@ class Operations:
     async def _forget(self, host, survivor):
         """Act as `gossamer forget`, which waits until live members hold the keys."""
         self._note(f"{host} is forgotten")
+        # Its permanent instances await their next holder.
+        self._fleet.judge.absences[NO_PEER] = Absence("crashes", False, now() + SPREAD)
         wire = survivor.apis["native"].connect()
         reply = await wire.ask("DELETE", f"/v1/members/{host.peer.name}")
         assert reply.json.keys() == {"forgotten"}, reply.body

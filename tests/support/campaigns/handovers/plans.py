@@ -59,6 +59,8 @@ class Plan:
     """Each host also has one entry in each of these roles."""
     disk: bool = False
     grace: bool = False
+    declared: bool = False
+    """Whether a peer with a grace gets its `restart_signal` before a restart, or the other one."""
     down: float = 3.0
     """The seconds between the end of a peer and its next start."""
     pause: float = 15.0
@@ -120,6 +122,7 @@ def plan_of(seed):
         client=rng.choice(("stays", "returns", "balanced")),
         workers=kind.startswith(_OUTLIVE_THEIR_PEER) and rng.random() < 0.3,
         visits=rng.random() < 0.5,
+        declared=rng.random() < 0.7,
         seed=seed,
     )
 
@@ -136,6 +139,8 @@ def simpler_plans(plan):
         yield from (replace(plan, roles=roles) for roles in ((), *zip(plan.roles)))
     if plan.client != "stays":
         yield replace(plan, client="stays")
+    if plan.declared:
+        yield replace(plan, declared=False)
     if plan.visits:
         yield replace(plan, visits=False)
     if plan.workers:

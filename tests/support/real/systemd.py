@@ -5,6 +5,7 @@ settings are read-only there, and it loads only the units that a test gives it, 
 """
 
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -91,6 +92,11 @@ class SystemdHost:
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(text)
         file.chmod(0o755 if text.startswith("#!") else 0o644)
+
+    def copy_to(self, other, directory):
+        """Give a host that has not booted yet a directory of this running one."""
+        source = f"/proc/{self._pid}/root{directory}"
+        shutil.copytree(source, other._directory / "files" / directory.removeprefix("/"))
 
     def install(self, name="gossamer", settings=""):
         """Add a copy of the shipped unit, with its settings."""

@@ -2,15 +2,14 @@
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from importlib import import_module
 from typing import Any
 
 import trio
 from virtual.http_wire import HttpLab, Reply, Wire, serve_lab
 
-from gossamer.peers import Peer, PeerConfig
-from gossamer.peers.fronts.consul.server import ConsulMount
+from gossamer.peers import Peer
 from gossamer.peers.runtime.access import Authenticator
-from gossamer.peers.system.http import HttpFront
 
 
 class Client:
@@ -53,11 +52,18 @@ class Client:
 
 
 @asynccontextmanager
-async def open_client(peer: Peer, access: Authenticator | None = None) -> AsyncIterator[Client]:
-    """Serve a peer's Consul API, and return a client of it."""
-    access = access or Authenticator(PeerConfig(name=peer.name))
+async def open_client(
+    peer: Peer, access: Authenticator | None = None, *, package: str = "gossamer"
+) -> AsyncIterator[Client]:
+    """Serve a peer's Consul API, and return a client of it; `package` has the peer's release."""
+
+    def module(name: str) -> Any:
+        return import_module(f"{package}.peers{name}")
+
+    config = module("").PeerConfig(name=peer.name)
+    access = access or module(".runtime.access").Authenticator(config)
     kv, operator = access.guard_keys(peer.kv), access.guard_operator(peer)
-    mount = ConsulMount(
+    mount = module(".fronts.consul.server").ConsulMount(
         kv,
         operator,
         peer=peer.name,
@@ -65,7 +71,7 @@ async def open_client(peer: Peer, access: Authenticator | None = None) -> AsyncI
         delete_unseen=peer.kv._delete_unseen,
         small_indexes=peer.config.consul_small_indexes,
     )
-    front = HttpFront([mount], name="consul", access=access)
+    front = module(".system.http").HttpFront([mount], name="consul", access=access)
     async with serve_lab(front.server(peer)) as lab, trio.open_nursery() as nursery:
         nursery.start_soon(mount.follow)  # as the real server does while it listens
         yield Client(lab)

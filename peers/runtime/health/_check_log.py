@@ -5,11 +5,10 @@ from functools import partial
 
 import trio
 
-from gossamer.peers.model import UNNAMED, CheckState, InstanceStatus, KnownStatus
+from gossamer.peers.model import UNNAMED, CheckState, InstanceStatus, KnownStatus, gravest
 from gossamer.peers.system.log import logger
 
 from ._response_times import CheckResult
-from ._runner import gravest
 
 # In characters: the part of an output that the log shows.
 _LOGGED = 200

@@ -89,6 +89,11 @@ class CheckVerdict:
         elif self._row >= self._warn and self.status == "passing":
             self.status = "warning"
 
+    def adopt(self, status: CheckStatus, now: float) -> None:
+        """Take the status that another peer has decided; a failure counts as a flap here too."""
+        self.apply_result(status, now)
+        self.status, self.patience = status, 0.0
+
     def _improve(self, result: CheckStatus, now: float) -> None:
         if self._row < self._rise:
             return

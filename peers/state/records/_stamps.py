@@ -16,6 +16,7 @@ All such arithmetic is in this file. Stamps are on the wire: do not change an of
     removal_stamp             the record                            a takeover of it
     seen_removal_stamp        a takeover, and its tie break         later calls
     outbidding_stamp          a standby's check results             later calls
+    merged_results_stamp      registrations before the report       later calls
     expired_results_stamp     earlier reports                       copies of those results
     key_copy_stamp            the copied write, and its tombstones  later calls
 
@@ -159,6 +160,15 @@ def seen_removal_stamp(highest_seen: int) -> int:
 def outbidding_stamp(report: int) -> int:
     """For the owner's check results, when a standby has published others."""
     return min(report + 1, STAMP_LIMIT)
+
+
+def merged_results_stamp(highest: int, reported_ms: int) -> int:
+    """For a status that follows from the results of several peers; all of them derive the same.
+
+    With a lower one, a spare would take a registration that it got before the report for the later
+    call, and publish it again.
+    """
+    return min(max(highest + 1, stamp_at(reported_ms)), STAMP_LIMIT)
 
 
 def expired_results_stamp(report: int) -> int:

@@ -44,6 +44,7 @@ from .ownership import (
     NotRestored as NotRestored,
     Outdated as Outdated,
     OwnChange as OwnChange,
+    SharedCheck as SharedCheck,
     Withdrawn as Withdrawn,
 )
 from .upkeep import PermanentInstances as PermanentInstances

@@ -7,6 +7,7 @@ those that are the same for all kinds of copies:
 - An IP address counts only at the owner that looked it up. The new owner continues with it.
 - The mark `failing` and a standing count only at the owner that they name. The copy drops them,
   or they would count again when the instance returns there.
+- So do `heard_by`, `heard` and `reported_to`, which say what reports that owner has got.
 - `lives_with` names another peer than the owner.
 
 The rest says what the owner itself does or has seen, so the kind of copy decides: `checks`,
@@ -28,6 +29,7 @@ _NO_MARK = {
     "failing_requests": "",
 }
 _NO_STANDING = {"outdated_by": "", "is_standby": False}
+_NO_REPORTS = {"heard_by": "", "heard": (), "reported_to": ""}
 
 
 def with_owner(record: Record, owner: str, new_owner: str) -> Record:
@@ -38,6 +40,8 @@ def with_owner(record: Record, owner: str, new_owner: str) -> Record:
             cleared |= _NO_MARK
         if known.outdated_by:
             cleared |= _NO_STANDING
+        if known.heard_by or known.reported_to:
+            cleared |= _NO_REPORTS
         if known.lives_with == new_owner:
             cleared["lives_with"] = ""
         if cleared:

@@ -12,6 +12,7 @@ An `OwnChange` describes what happened to an owned instance without a call; pass
     _address_contests  refuses heartbeats that might renew an outdated address
     _rivals            finds other owners' records of this peer's instances
     _check_ownership   decides whose checks count, if several peers check one service
+    _ttl_exchange      publishes this peer's results of TTL checks, if other peers have them too
     _shared_ids        resolves default ids that several hosts have
     _failing_marks     sets and expires the mark `failing`
     _inherited_zones   updates the zones that instances have from a peer
@@ -44,3 +45,4 @@ from ._permanent_trial import (
 from ._provenance import Provenance as Provenance, Provenances as Provenances
 from ._rivals import Rivals as Rivals
 from ._shared_ids import SharedIds as SharedIds, default_id as default_id
+from ._ttl_exchange import SharedCheck as SharedCheck, TtlExchange as TtlExchange

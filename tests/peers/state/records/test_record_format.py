@@ -30,6 +30,8 @@ from gossamer.peers.state.records import (
 from gossamer.peers.state.records._extensions import (
     RecordExtensions,
     TailTooLarge,
+    TtlResult,
+    is_small_tail,
     read_tail,
     write_tail,
 )
@@ -260,6 +262,27 @@ def test_the_bytes_of_named_ports_are_read_for_ever() -> None:
     ports = (("http", 8080), ("grpc", 9090))
     assert read_tail(tail) == RecordExtensions(ports=ports, scheme="https")
     assert write_tail(ports=ports, scheme="https") == tail
+
+
+def test_the_bytes_of_ttl_results_are_read_for_ever() -> None:
+    """Peers of different versions merge each other's results."""
+    tail = bytes.fromhex(
+        "981b6770726f6365737300600060806060806060006060f4806060f46060f480606161866264"
+        "6268637269746963616c1b0000019c13ec9e7b6466756c6cf5193a986161"
+    )
+    heard = (TtlResult("db", "critical", 1_769_860_800_123, "full", True, 15_000),)
+    assert read_tail(tail) == RecordExtensions(heard_by="a", heard=heard, reported_to="a")
+    assert write_tail(heard_by="a", heard=heard, reported_to="a") == tail
+
+
+def test_ttl_results_make_a_full_record_large_rather_than_cost_its_checks() -> None:
+    checks = [CheckState(f"{number:064}", "critical", "x" * 200) for number in range(4)]
+    heard = [TtlResult(check.name, "critical", 1, check.output, True, 1) for check in checks]
+    for foreign, is_small in ((1000, True), (1536, False)):
+        before = write_tail(checks=checks, foreign="x" * foreign)
+        tail = write_tail(before, heard_by="a", heard=heard)
+        assert is_small_tail(tail) == is_small
+        assert len(read_tail(tail).checks) == len(read_tail(tail).heard) == 4
 
 
 @pytest.mark.long

@@ -1,0 +1,350 @@
+"""The latest report of a TTL check counts, whichever peer gets it."""
+
+from random import Random
+
+import pytest
+import trio
+from virtual.checked_site import (
+    ADDRESS,
+    CONSUL,
+    CONSUL_REQUESTS,
+    EARLIER,
+    EXPIRING,
+    GRACE,
+    MOVING,
+    NAMES,
+    PROBED,
+    REPORTED,
+    TTL,
+    open_site,
+)
+from virtual.whole_peers import until
+
+pytestmark = pytest.mark.long
+USES_GIT = pytest.mark.processes
+LONG = {"name": "ttl", "ttl": 300}
+
+
+def record_of(site, number):
+    """Return a peer's own record."""
+    return site.peers[number]._registry._view.entry(NAMES).records[f"p{number}"]
+
+
+async def keep_passing(site, number, seconds):
+    for _ in range(seconds // 2):
+        await site.use_consul(f"pass {number}")
+        await trio.sleep(1.8)
+
+
+# Results
+
+
+async def test_a_stray_report_revives_no_result_of_another_check(autojump_clock, tmp_path):
+    async with open_site(tmp_path) as site:
+        await site.register((1, 2), REPORTED, {"name": "db", "ttl": 90})
+        site.reports_to = 1
+        site.report(2)
+        await trio.sleep(3)
+        site.report(1, "critical", "db")
+        await trio.sleep(3)
+        async with site.staying("DOWN"):
+            site.report(2)
+            await trio.sleep(TTL)
+
+
+@pytest.mark.parametrize("number", [1, 2], ids=["the owner", "the spare"])
+async def test_watchers_see_one_change_for_a_new_result(autojump_clock, tmp_path, number):
+    async with open_site(tmp_path) as site:
+        await site.register((1, 2), REPORTED)
+        site.wakeups, output = 0, "x" * 200
+        site.report(number, "critical", output=output)
+        await trio.sleep(3)
+        assert (site.status(), site.shown().output, site.wakeups) == ("DOWN", output, 1)
+        assert record_of(site, 1).status == "DOWN", "for older readers"
+
+
+async def test_steady_reports_to_two_peers_publish_nothing(autojump_clock, tmp_path):
+    async with open_site(tmp_path) as site:
+        await site.register((1, 2), REPORTED)
+        site.wakeups, records = 0, set()
+        for number in (2, 1) * 10:
+            site.report(number)
+            await trio.sleep(1)
+            records |= {record_of(site, 1), record_of(site, 2)}
+        assert (site.wakeups, len(records)) == (0, 2)
+
+
+async def test_reports_to_random_peers_wake_no_watcher(autojump_clock, tmp_path):
+    async with open_site(tmp_path) as site:
+        await site.register((1, 2, 3), REPORTED, {"name": "db", "ttl": TTL})
+        site.wakeups, rng, owner_was_idle = 0, Random(1), False
+        for check in ("ttl", "db") * 60:
+            site.report(rng.choice((1, 2, 3)), check=check)
+            await trio.sleep(TTL / 6)
+            owner_was_idle |= not any(each.is_valid for each in record_of(site, 1).heard_at("p1"))
+        assert owner_was_idle
+        assert site.wakeups == 0
+
+
+async def test_the_owner_also_follows_a_client_to_two_other_peers(autojump_clock, tmp_path):
+    async with open_site(tmp_path) as site:
+        await site.register((1, 2, 3), REPORTED)
+        async with site.staying("UP"):
+            for number in (2, 3) * (5 * TTL // 2):
+                site.report(number)
+                await trio.sleep(1)
+        assert site.shown().owner != "p1"
+
+
+async def test_an_instance_at_one_peer_shares_no_results(autojump_clock, tmp_path):
+    async with open_site(tmp_path) as site:
+        await site.register((1,), REPORTED)
+        assert not record_of(site, 1).heard_at("p1")
+
+
+@pytest.mark.parametrize("delay", range(0, TTL, 2))
+async def test_the_last_report_outlasts_its_peer_by_one_ttl(autojump_clock, tmp_path, delay):
+    async with open_site(tmp_path) as site:
+        await site.register((1, 2), REPORTED)
+        site.reports_to = 2
+        await trio.sleep(2 * TTL + delay)
+        async with site.staying("UP"):
+            await site.stop(2)
+            await trio.sleep(TTL - 2)
+        await until(lambda: site.status() == "DOWN", 3, 0.1)
+
+
+async def test_a_later_report_ends_the_result_of_a_peer_in_its_grace(autojump_clock, tmp_path):
+    async with open_site(tmp_path) as site:
+        await site.register((1, 2), REPORTED)
+        await site.stop(1, with_grace=True)
+        site.report(2)
+        await until(lambda: site.status() == "DOWN", TTL + 0.5, 0.1)
+
+
+async def test_failures_at_several_peers_add_up_to_flapping(autojump_clock, tmp_path):
+    async with open_site(tmp_path) as site:
+        for other in ("o2", "o3"):  # so that it is not needed
+            await site.register((3,), id=other)
+        await site.register((1, 2), LONG)
+        for number in (1, 2, 1):
+            for status in ("critical", "passing"):
+                site.report(number, status)
+                await trio.sleep(1)
+        site.report(2)
+        await trio.sleep(1)
+        assert site.status() == "DOWN"
+        await until(lambda: site.status() == "UP", 20, 0.5)
+
+
+# Four traps of the design
+
+
+@USES_GIT
+async def test_results_that_a_rollback_has_frozen_do_not_count(autojump_clock, tmp_path):
+    async with open_site(tmp_path) as site:
+        await site.register((1, 2), REPORTED)
+        await site.restart(2, MOVING)
+        assert record_of(site, 1).heard_at("p1")
+        await until(lambda: site.status() == "DOWN", GRACE + TTL, 0.1)
+
+
+async def test_a_restart_loses_no_result_to_members_from_the_disk(autojump_clock, tmp_path):
+    """The `checks` of an older owner would count as a later result, and end that of peer 1."""
+    async with open_site(tmp_path) as site:
+        await site.register((2,), LONG)
+        await site.register((1,), LONG, reports=False)
+        site.report(1)
+        await trio.sleep(30)  # until the disk has the records of peer 2
+        await site.stop(1, with_grace=True)
+        site.cut_off(1)
+        await site.start(1, joins=False)
+        await trio.sleep(1)
+        assert [result.is_valid for result in record_of(site, 1).heard_at("p1")] == [True]
+
+
+async def test_the_end_of_a_ttl_at_the_owner_wakes_no_watcher(autojump_clock, tmp_path):
+    async with open_site(tmp_path) as site:
+        await site.register((1, 2), REPORTED)
+        await trio.sleep(TTL - 2)
+        site.wakeups = 0
+        site.report(2)
+        await trio.sleep(TTL - 1)
+        assert not record_of(site, 1).heard_at("p1")[0].is_valid
+        assert site.wakeups == 0
+
+
+async def test_a_merged_status_lets_no_repeated_registration_take_the_instance(
+    autojump_clock, tmp_path
+):
+    async with open_site(tmp_path) as site:
+        await site.register((1, 2), REPORTED)
+        site.report(2, "critical")
+        await trio.sleep(2)
+        assert (site.status(), site.shown().owner) == ("DOWN", "p1")
+
+
+# New registrations
+
+
+@pytest.mark.parametrize("reports", [False, True])
+async def test_a_shorter_ttl_at_another_peer_ends_the_longer_one(autojump_clock, tmp_path, reports):
+    async with open_site(tmp_path) as site:
+        await site.register((1,), LONG)
+        await site.register((2,), REPORTED, reports=reports)
+        assert await until(lambda: site.status() == "DOWN", TTL, 0.1) > TTL - 1
+
+
+@pytest.mark.parametrize("number", [1, 2], ids=["the same peer", "another peer"])
+async def test_a_probe_ends_the_ttl_check_with_its_name(autojump_clock, tmp_path, number):
+    async with open_site(tmp_path) as site:
+        await site.register((1, 2), LONG)
+        await site.register((number,), {**PROBED, "name": "ttl", "fall": 1}, tags=["new"])
+        site.server.status = 500
+        await until(lambda: site.status() == "DOWN", PROBED["interval"] + 1, 0.1)
+        async with site.staying("DOWN"):
+            await trio.sleep(TTL)
+
+
+async def test_a_spare_whose_check_became_a_probe_keeps_nothing_alive(autojump_clock, tmp_path):
+    async with open_site(tmp_path) as site:
+        await site.register((1, 2), REPORTED)
+        await site.register((2,), {**PROBED, "name": "ttl"})
+        site.server.status = 500
+        await until(lambda: site.status() == "DOWN", 2 * TTL, 0.1)
+
+
+async def test_repeated_registrations_replace_no_reports(autojump_clock, tmp_path):
+    async with open_site(tmp_path) as site:
+        await site.register((1, 2), REPORTED)
+        for _ in range(TTL):
+            await trio.sleep(2)
+            await site.register((1, 2), REPORTED, reports=False)
+        assert site.status() == "DOWN"
+
+
+async def test_a_result_outlasts_a_restart_and_a_new_tag(autojump_clock, tmp_path):
+    async with open_site(tmp_path) as site:
+        await site.register((1, 2), REPORTED)
+        site.reports_to = 2
+        await trio.sleep(3 * TTL)
+        site.reports_to = None
+        site.report(2)
+        async with site.staying("UP"):
+            await site.restart(2)
+            await site.register((2,), REPORTED, reports=False, tags=["new"])
+            await trio.sleep(TTL - 2)
+
+
+@pytest.mark.parametrize("count", [8, 16])
+async def test_many_failing_checks_with_long_outputs_fit_into_a_record(
+    autojump_clock, tmp_path, count
+):
+    names = [f"{number:060}" for number in range(count)]
+    async with open_site(tmp_path) as site:
+        await site.register((1, 2), *({**LONG, "name": name} for name in names))
+        for number, status, shown in ((2, "critical", "DOWN"), (1, "passing", "UP")):
+            for name in names:
+                site.report(number, status, name, output=name * 4)
+            await trio.sleep(2)
+            assert site.status() == shown
+            assert [check.status for check in site.shown().checks] == [status] * count
+
+
+# A client that has moved
+
+
+@pytest.mark.parametrize("restarts", [False, True], ids=["running", "restarted"])
+@pytest.mark.parametrize("seconds", [2, 3 * TTL], ids=["just moved", "followed"])
+async def test_a_consul_client_can_change_its_service_where_it_reports(
+    autojump_clock, tmp_path, seconds, restarts
+):
+    async with open_site(tmp_path) as site:
+        await site.use_consul("register 2, register 1, pass 1")
+        await keep_passing(site, 2, seconds)
+        if restarts:
+            await site.restart(2)
+        async with site.consul(2) as client:
+            assert ("o1" in await client.read("agent/services")) == (seconds > TTL)
+        await site.use_consul("drain 2")
+        assert site.status() == "OUT_OF_SERVICE"
+        await site.use_consul("deregister 2")
+        assert site.status() == "missing"
+
+
+async def test_a_node_check_of_the_former_peer_does_not_concern_it(autojump_clock, tmp_path):
+    async with open_site(tmp_path) as site:
+        await site.use_consul("register 2, register 1, pass 1")
+        await keep_passing(site, 2, 2 * TTL)
+        async with site.consul(1) as former:
+            await former.done("agent/check/register", {"Name": "disk", "TTL": "60s"})
+        await keep_passing(site, 2, 4)
+        async with site.consul(3) as reader:
+            assert await reader.passing("orders") == ["o1"]
+
+
+@pytest.mark.parametrize("seconds", [TTL // 2, 3 * TTL], ids=["just moved", "followed"])
+async def test_deregister_after_at_a_former_peer_behind_a_cut_does_not_end_it(
+    autojump_clock, tmp_path, seconds
+):
+    async with open_site(tmp_path) as site:
+        await site.register((1, 3), EXPIRING)
+        site.reports_to = 3
+        await trio.sleep(seconds)
+        site.cut_off(3)  # so that peer 1 has a majority, and does not wait
+        async with site.staying("UP"):
+            await trio.sleep(60)
+            site.town.network.heal()
+            await until(lambda: site.status(1) == "UP", 20, 1)
+
+
+async def test_a_new_output_at_the_new_peer_shows_within_a_minute(autojump_clock, tmp_path):
+    async with open_site(tmp_path) as site:
+        await site.register((1, 2), REPORTED)
+        site.report(1, "warning", output="old")
+        for _ in range(33):
+            await trio.sleep(2)
+            site.report(2, "warning", output="new")
+        assert site.shown().output == "new"
+
+
+# Older owners
+
+
+@USES_GIT
+@pytest.mark.parametrize(("release", "owner"), [(EARLIER, "p1"), (MOVING, "p2")])
+async def test_a_stray_report_beside_an_older_owner_does_no_harm(
+    autojump_clock, tmp_path, release, owner
+):
+    async with open_site(tmp_path, (1,), release) as site:
+        await site.register((1, 2), REPORTED)
+        async with site.staying("UP"):
+            site.report(2)
+            await trio.sleep(0.5)
+            assert site.shown().owner == owner
+            site.reports_to = 1
+            await trio.sleep(3 * TTL)
+        assert site.shown().owner == "p1"
+
+
+@USES_GIT
+async def test_a_move_from_an_owner_of_0_20_ends_no_other_ttl(autojump_clock, tmp_path):
+    async with open_site(tmp_path, (1,), MOVING) as site:
+        await site.register((1, 2), REPORTED, {**REPORTED, "name": "db"})
+        for _ in range(TTL):
+            await trio.sleep(2)
+            site.report(1)
+            site.report(1, check="db")
+        async with site.staying("UP"):
+            site.report(2)
+            await trio.sleep(TTL - 1)
+
+
+@USES_GIT
+async def test_a_consul_client_registers_again_to_leave_an_owner_of_0_19(autojump_clock, tmp_path):
+    async with open_site(tmp_path, (1,)) as site, site.consul(2) as spare:
+        await spare.register(**CONSUL)
+        await site.use_consul("register 1, pass 1")
+        assert (await spare.put(*CONSUL_REQUESTS["pass"])).status == 404
+        await site.use_consul("register 2, pass 2")
+        assert (site.shown().address, site.shown().owner) == (ADDRESS, "p2")

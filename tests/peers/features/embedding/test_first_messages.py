@@ -8,7 +8,7 @@ import trio
 from real.ports import free_address
 from real.processes import eventually
 from virtual.web_servers import Server, open_server_town
-from virtual.whole_peers import open_town
+from virtual.whole_peers import open_town, until
 
 from gossamer import NoInstanceError, PeerConfig, WaitTimeout, run_in_thread
 from gossamer.balance import Balancer
@@ -111,7 +111,16 @@ async def test_a_server_has_met_nobody_until_it_meets_more_than_its_own_peers(au
         other = await town.start(2, join=["10.0.0.1:7941"])
         await trio.sleep(3)
         await other.leave()
+        await until(lambda: all(len(peer.members()) == 2 for peer in server.peers), 120)
         assert all(error_of(peer).startswith("check the name") for peer in server.peers)
+
+
+async def test_a_peer_has_met_another_even_after_it_has_forgotten_that_one(autojump_clock):
+    async with open_town() as town:
+        seed, other = await town.start_many(2)
+        await other.leave()
+        await until(lambda: len(seed.members()) == 1, 120)
+        assert error_of(seed).startswith("check the name")
 
 
 async def test_an_offline_peer_is_not_told_to_join(autojump_clock, monkeypatch):

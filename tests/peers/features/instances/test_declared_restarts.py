@@ -1,7 +1,10 @@
 """Who gets calls while a peer is down, by the signal that has stopped it."""
 
+from signal import SIGINT, SIGTERM
+
 import pytest
 import trio
+from real.processes import eventually, peers_in
 from virtual.offers import open_interfaces
 from virtual.whole_peers import open_town, until
 from virtual.whole_regions import open_regions
@@ -54,6 +57,29 @@ async def test_only_the_restart_signal_keeps_calls(
         assert [instance.verified for instance in a.lookup("orders")] == [True, False]
         async with open_interfaces(a) as interfaces:
             await interfaces.assert_offer("orders", called)
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(("number", "handover"), [(SIGINT, "expected"), (SIGTERM, None)])
+def test_the_command_tells_the_signals_apart(tmp_path, number, handover):
+    flags = (
+        "--restart-grace",
+        "300",
+        "--restart-signal",
+        "SIGINT",
+        "--data-dir",
+        str(tmp_path / "b"),
+    )
+    with peers_in(tmp_path) as peers:
+        a = peers.start("a")
+        b = peers.start("b", "--join", a.gossip, *flags)
+        b.register("orders", "o1")
+        eventually(lambda: a.lookup("orders"), 30)
+        b.signal(number)
+        assert b.wait() == 0
+        eventually(lambda: "b" in a.members("left"), 30)
+        (instance,) = a.ask("GET", "/v1/services/orders")[1]["instances"]
+        assert (instance["verified"], instance.get("handover")) == (False, handover)
 
 
 @pytest.mark.long

@@ -1,6 +1,7 @@
 """What a restarted peer does with its first requests: it holds, refuses or answers them."""
 
 import json
+import socket
 import sys
 from math import inf
 
@@ -8,10 +9,11 @@ import dns.message
 import dns.query
 import pytest
 import trio
+from real.ports import free_address
 from virtual.http_wire import Wire
 from virtual.whole_peers import PORT, alive, ids, open_town, schedule_by_seed, until
 
-from gossamer.peers.model import Registration
+from gossamer.peers.model import ConfigError, Registration, parse_address
 from gossamer.peers.runtime.peer import FRONTS, restart_grace
 
 pytestmark = pytest.mark.long
@@ -127,15 +129,17 @@ async def test_all_fronts_but_the_probes_respond_after_the_join(tmp_path):
 
 
 @pytest.mark.sockets
-@pytest.mark.usefixtures("_endless_hold")
-async def test_a_peer_that_stops_during_the_hold_releases_its_ports(tmp_path):
+async def test_a_start_that_fails_during_the_hold_closes_its_ports(tmp_path):
+    fronts = {"dns": free_address(), "consul": free_address()}
     async with open_town() as town:
         await stop_beside_another(town, tmp_path)
-        peer = await town.start(2, data_dir=tmp_path, dns="127.0.0.1:0", consul="127.0.0.1:0")
-        addresses = [*peer.addresses["dns"], *peer.addresses["consul"]]
-    for address in addresses:
+        with socket.create_server(("127.0.0.1", 0)) as taken:
+            probes = f"127.0.0.1:{taken.getsockname()[1]}"
+            with pytest.raises(ConfigError, match="is taken") as _keeps_sockets_alive:
+                await town.start(2, data_dir=tmp_path, **fronts, probes=probes)
+    for address in fronts.values():
         with pytest.raises(OSError, match="all attempts"):
-            await trio.open_tcp_stream(*address)
+            await trio.open_tcp_stream(*parse_address(address, "front"))
 
 
 @pytest.mark.parametrize(("seed", "later"), [(2, 3), (0, 12)], ids=["unjoined", "founded"])
@@ -193,8 +197,15 @@ async def crash(peer):
     await peer.left()
 
 
-async def with_seed(town, data_dir):
+async def run_alone(town, data_dir):
+    peer = await town.start(1, data_dir=data_dir)
+    await trio.sleep(120)
+    await peer.leave()
+
+
+async def with_seed_long_ago(town, data_dir):
     await (await town.start(1, data_dir=data_dir, join=[f"10.0.0.9:{PORT}"])).leave()
+    await run_alone(town, data_dir)
 
 
 async def with_member_until_a_crash(town, data_dir):
@@ -209,9 +220,7 @@ async def with_member_until_a_crash(town, data_dir):
 
 async def with_member_long_ago(town, data_dir):
     await with_member_until_a_crash(town, data_dir)
-    peer = await town.start(1, data_dir=data_dir)
-    await trio.sleep(120)
-    await peer.leave()
+    await run_alone(town, data_dir)
 
 
 async def with_member_in_0_20(town, data_dir, *, has_left=False):
@@ -248,7 +257,7 @@ async def with_seed_in_0_20(town, data_dir):
 @pytest.mark.parametrize(
     "history",
     [
-        with_seed,
+        with_seed_long_ago,
         with_member_until_a_crash,
         with_member_long_ago,
         with_member_in_0_20,

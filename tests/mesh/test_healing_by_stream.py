@@ -74,6 +74,15 @@ def test_a_seed_without_a_member_is_found_by_stream(seed):
     assert mesh.events(SeedReturned)
 
 
+def test_a_peer_without_datagrams_regains_its_local_health_and_reports_the_path():
+    mesh = Mesh(1, trace=False)
+    *others, peer = mesh.settle(4)
+    block_datagrams(mesh, [peer], others)
+    with mesh.cut([peer], others):
+        mesh.run_for(60)
+    mesh.run_until(lambda: peer.gossip.blocked_paths and not peer.gossip.health, 75, step=1)
+
+
 def test_one_stream_revives_both_sides():
     mesh = Mesh(1, trace=False)
     asking, passive = mesh.settle(2)

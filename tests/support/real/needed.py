@@ -23,6 +23,7 @@ _PACKAGES: Final = {
     "ip": "iproute2",
     "lua5.1": "lua5.1 lua-socket lua-cjson",
     "nft": "nftables",
+    "node": "nodejs",
     "podman": "podman",
     "prometheus": "prometheus",
     "promtool": "prometheus",

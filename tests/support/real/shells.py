@@ -5,11 +5,12 @@ import re
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from itertools import count
 from pathlib import Path
 
+from real.lab import Host, NetworkLab
 from real.namespaces import ip, namespace
 from real.processes import START_LIMIT, eventually
 
@@ -64,10 +65,10 @@ class Shell:
             os.killpg(self.process.pid, signal.SIGKILL)
 
 
-@contextmanager
-def shells_in(directory: Path, **variables: str) -> Iterator[Callable[[], Shell]]:
-    """Yield a function that opens a shell with this Python on its PATH; all end with the block."""
-    numbers = count()
+def _start_shell(
+    stack: ExitStack, prefix: Sequence[str], network: str, log: Path, variables: Mapping[str, str]
+) -> Shell:
+    """Start a shell in the folder of its log, with this Python on its PATH."""
     environment = {
         "PATH": os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]]),
         "PYTHONUNBUFFERED": "1",
@@ -76,23 +77,35 @@ def shells_in(directory: Path, **variables: str) -> Iterator[Callable[[], Shell]
         "PYTEST_ADDOPTS": "-p gossamer -p trio",
         **variables,
     }
+    process = subprocess.Popen(
+        [*prefix, "bash"],
+        cwd=log.parent,
+        env=environment,
+        stdin=subprocess.PIPE,
+        stdout=stack.enter_context(log.open("wb")),
+        stderr=subprocess.STDOUT,
+        text=True,
+        start_new_session=True,
+    )
+    shell = Shell(stack.enter_context(process), log, network)
+    stack.callback(shell.kill)
+    return shell
+
+
+@contextmanager
+def shells_in(directory: Path, **variables: str) -> Iterator[Callable[[], Shell]]:
+    """Yield a function that opens a shell with this Python on its PATH; all end with the block."""
+    numbers = count()
     with namespace(f"gossamer-shells-{os.getpid()}") as network, ExitStack() as stack:
         ip("-n", network, "link", "set", "lo", "up")
 
         def open_shell() -> Shell:
             log = directory / f"shell-{next(numbers)}.log"
-            process = subprocess.Popen(
-                ["ip", "netns", "exec", network, "bash"],
-                cwd=directory,
-                env=environment,
-                stdin=subprocess.PIPE,
-                stdout=stack.enter_context(log.open("wb")),
-                stderr=subprocess.STDOUT,
-                text=True,
-                start_new_session=True,
-            )
-            shell = Shell(stack.enter_context(process), log, network)
-            stack.callback(shell.kill)
-            return shell
+            return _start_shell(stack, ["ip", "netns", "exec", network], network, log, variables)
 
         yield open_shell
+
+
+def shell_on(lab: NetworkLab, host: Host, name: str) -> Shell:
+    """Open a shell in the directory of a laboratory's host; it ends with the laboratory."""
+    return _start_shell(lab.stack, host.prefix, host.namespace, host.directory / f"{name}.log", {})

@@ -124,10 +124,12 @@ def test_the_simulator_samples_have_the_current_figures(page: Path) -> None:
     assert simulator_samples.with_current_output(page) == page.read_text()
 
 
-@pytest.mark.parametrize("page", ["peers.md", "dns.md", "topology.md"])
+@pytest.mark.parametrize("page", ["peers.md", "dns.md", "deploy.md"])
 def test_settings_in_the_pages_are_accepted(page: str, tmp_path: Path) -> None:
     """A peer accepts the settings file that the page shows."""
-    (block,) = code_blocks(manual_page(page), "toml")
+    (block,) = (
+        text for text in code_blocks(manual_page(page), "toml") if "[[service]]" not in text
+    )
     (tmp_path / "peer.toml").write_text(block)
     assert PeerConfig.from_toml(tmp_path / "peer.toml") != PeerConfig()
 

@@ -1,6 +1,6 @@
 """The README and the Start pages work as written, with their own ports, and print what they show.
 
-The pages in Python run on a wheel. `tests/interop/test_service_mesh.py` follows the last page.
+The pages in Python run on a wheel. `tests/lab/test_three_hosts.py` follows "Three hosts".
 """
 
 import re
@@ -167,8 +167,7 @@ def test_the_readme_finds_an_instance_at_another_peer(open_shell):
 
 
 def test_the_first_mesh_and_its_service(open_shell):
-    peers, register, after_kill = code_blocks(manual_page("first-mesh.md"), "")
-    serve, call, drain = code_blocks(manual_page("first-service.md"), "")
+    peers, register, after_kill, serve, call, drain = code_blocks(manual_page("first-mesh.md"), "")
     shells = [open_shell() for _ in peers.splitlines()]
     for shell, command in zip(shells, peers.splitlines(), strict=True):
         shell.type(command)

@@ -1,4 +1,4 @@
-"""The application in examples/mesh does what docs/start/service-mesh.md promises."""
+"""The application in examples/mesh does what docs/guides/integrate/sidecar.md promises."""
 
 import os
 import re

@@ -1,0 +1,73 @@
+"""The tutorial "Three hosts", typed as written on hosts with its names and addresses."""
+
+import re
+import shutil
+
+import pytest
+from manual import code_blocks, manual_page, named_files
+from real.namespaces import needs_namespaces
+from real.needed import needs
+from real.processes import START_LIMIT, eventually
+from real.shells import shell_on
+
+pytestmark = [*needs_namespaces(), needs("curl", "node"), pytest.mark.long, pytest.mark.extras]
+
+PAGE = manual_page("three-hosts.md")
+
+
+def hosts_of_the_page(lab):
+    network = lab.network()
+    hosts = [lab.host(f"web-{number}", network, gateway=False) for number in (1, 2, 3)]
+    for host, address in zip(hosts, ("10.0.0.7", "10.0.0.8", "10.0.0.9"), strict=True):
+        host.interfaces[0].set_addresses(address)
+    return hosts
+
+
+def results(loop):
+    """Return the result of each call, without the warnings of its lookup."""
+    return re.findall(r"^(shop .*|FAIL)\n", loop.output(), re.MULTILINE)
+
+
+def await_calls(loop, response, count):
+    """Wait until `count` new calls in a row have had this response."""
+    start = len(results(loop))
+    eventually(
+        lambda: results(loop)[start:][-count:] == [response] * count, START_LIMIT, what=response
+    )
+
+
+def test_a_release_fails_no_call_and_calls_survive_a_dead_host(lab):
+    keygen, run, members, start, call, keep_calling, release, outage, forget = code_blocks(PAGE, "")
+    (shop,), (released,) = code_blocks(PAGE, "js"), code_blocks(PAGE, "text")
+    old, _, new = released.splitlines()
+    all_up = call.rpartition("$ curl")[0]
+    first, *servers = hosts_of_the_page(lab)
+    user, loop = shell_on(lab, first, "user"), shell_on(lab, first, "loop")
+
+    user.run(keygen)
+    for host in servers:
+        shutil.copy(first.directory / "mesh.key", host.directory)
+        for name, program in {**named_files(PAGE), "shop.mjs": shop}.items():
+            (host.directory / name).write_text(program)
+    for host in (first, *servers):
+        shell_on(lab, host, "peer").type(run)
+    user.follow(members)
+
+    shells = {host: shell_on(lab, host, "services") for host in servers}
+    for shell in shells.values():
+        shell.type(start)
+    user.follow(call)
+
+    loop.type(keep_calling)
+    await_calls(loop, old, 1)
+    for host, shell in shells.items():
+        assert "Error" not in shell.run(release.replace("10.0.0.8", host.address))
+        user.follow(all_up)
+    await_calls(loop, new, 3)
+    assert "FAIL" not in results(loop)
+
+    servers[-1].interfaces[0].set_carrier(False)
+    user.follow(outage)
+    await_calls(loop, new, 5)
+    assert results(loop).count("FAIL") <= 2
+    user.follow(forget)

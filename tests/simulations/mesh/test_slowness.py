@@ -7,6 +7,7 @@ import pytest
 
 from gossamer.gossip import ClockDiffers, Status
 from gossamer.simulations import Address, ConstantLatency, Mesh, SimulatedPeer, State, dial
+from gossamer.simulations.mesh import Costs
 from gossamer.simulations.mesh._inbox import BACKLOG, DATAGRAM_OVERHEAD, RECEIVE_BUFFER
 
 STRANGER: Address = ("10.9.9.9", 5000)
@@ -100,6 +101,54 @@ def test_timers_of_a_slow_process_are_late(lonely: Mesh) -> None:
     # The timer was due during the first packet, so it comes after both.
     assert watch.order[:3] == ["receive", "receive", "tick"]
     assert watch.ticks[on_time] == pytest.approx(began + 6.0)
+
+
+def is_overloaded(peer: SimulatedPeer) -> bool:
+    return any(reason.code == "overloaded" for reason in peer.gossip.reasons)
+
+
+def pause_for(mesh: Mesh, peer: SimulatedPeer, seconds: float) -> None:
+    peer.pause()
+    mesh.run_for(seconds)
+    peer.resume()
+    mesh.run_for(0.1)
+
+
+@pytest.mark.parametrize("costs", [None, Costs()])
+@pytest.mark.parametrize(("seconds", "is_late"), [(0.2, False), (2.0, True)])
+def test_a_paused_process_reports_its_lag(
+    mesh: Mesh, costs: Costs | None, seconds: float, is_late: bool
+) -> None:
+    if costs is not None:
+        mesh.charge(costs, 2)
+    pause_for(mesh, mesh["p0"], seconds)
+    assert [is_overloaded(peer) for peer in mesh] == [is_late, False, False]
+
+    mesh.run_for(31)
+    assert not is_overloaded(mesh["p0"])
+
+
+@pytest.mark.parametrize(("each", "is_late"), [(0.01, False), (1.0, True)])
+def test_a_slow_process_reports_its_lag(mesh: Mesh, each: float, is_late: bool) -> None:
+    mesh["p0"].slow_down(each)
+    mesh.run_for(10)
+    assert is_overloaded(mesh["p0"]) == is_late
+
+
+def test_a_new_process_does_not_report_the_lag_of_the_last_one(mesh: Mesh) -> None:
+    mesh.charge(Costs(), 2)
+    mesh["p0"].pause()
+    mesh.run_for(2)
+    mesh["p0"].restart()
+    mesh.run_for(2)
+    assert not is_overloaded(mesh["p0"])
+
+
+def test_a_mesh_that_stands_for_swim_reports_no_lags() -> None:
+    mesh = Mesh(1, stop_guard=False)
+    peer, _ = mesh.settle(2)
+    pause_for(mesh, peer, 2)
+    assert not is_overloaded(peer)
 
 
 def test_the_buffer_of_a_slow_process_is_bounded(lonely: Mesh) -> None:

@@ -8,7 +8,7 @@ from releases.mixed_mesh import MixedMesh
 from virtual.firewalls import rejecting
 from virtual.seeds import trial_seeds
 
-from gossamer.gossip import MemberFlags, SeedReturned
+from gossamer.gossip import MemberFlags, Resolved, SeedReturned
 from gossamer.simulations import Mesh
 from gossamer.simulations.mesh import host_address
 
@@ -25,13 +25,14 @@ def block_datagrams(mesh, one, other):
     mesh.cut_one_way(other, one, kind="udp")
 
 
-def record_streams(mesh, source):
+def record_streams(mesh, source, purpose=None):
     """Return a list that gets the time and the target of each stream that a peer opens."""
     opened = []
     call = source._conversations.call
 
     def record(exchange, host):
-        opened.append((mesh.now, exchange.address))
+        if purpose in (None, exchange.purpose):
+            opened.append((mesh.now, exchange.address))
         call(exchange, host)
 
     source._conversations.call = record
@@ -83,6 +84,35 @@ def test_a_peer_without_datagrams_regains_its_local_health_and_reports_the_path(
     mesh.run_until(lambda: peer.gossip.blocked_paths and not peer.gossip.health, 75, step=1)
 
 
+def test_a_death_on_evidence_is_tried_by_stream_until_a_majority_confirms_it():
+    mesh = Mesh(1, trace=False)
+    one, other = mesh.settle(2)
+    for peer in mesh:
+        peer.gossip.join([], mesh.now)
+    with rejecting(mesh.fabric, hosts([one])):
+        mesh.run_for(20)
+    assert one.gossip.members[other.name].definite
+    block_datagrams(mesh, [one], [other])
+    mesh.run_until(mesh.complete, 15, step=0.5)
+
+
+@pytest.mark.parametrize("why", ["answers pings", "port to try", "switched off"])
+def test_some_seeds_get_no_stream(why):
+    mesh = Mesh(1, trace=False, stream_probes=why != "switched off")
+    member, peer = mesh.settle(2)
+    address = host_address(9)
+    if why == "answers pings":
+        mesh.fabric.attach(address, member)
+    seeds = {
+        "member": Resolved([member.address]),
+        "other": Resolved([address], is_optional=why == "port to try"),
+    }
+    opened = record_streams(mesh, peer, "probe")
+    peer.gossip.join(seeds, mesh.now)
+    mesh.run_for(60)
+    assert address not in [target for _, target in opened]
+
+
 def test_one_stream_revives_both_sides():
     mesh = Mesh(1, trace=False)
     asking, passive = mesh.settle(2)
@@ -126,14 +156,12 @@ def test_a_peer_opens_one_stream_in_ten_periods_to_dead_members_and_seeds():
     assert min(later - earlier for (earlier, _), (later, _) in pairwise(vain)) >= 10
 
 
-@pytest.mark.parametrize("passes_datagrams", [True, False])
-def test_a_second_address_of_a_living_member_is_no_returning_seed(passes_datagrams):
+def test_a_tcp_proxy_before_a_living_member_is_no_returning_seed():
     mesh = Mesh(1, trace=False)
     member, peer = mesh.settle(2)
     second = host_address(9)
     mesh.fabric.attach(second, member)
-    if not passes_datagrams:
-        mesh.fabric.cut_one_way(hosts([peer]), [second[0]], kind="udp")
+    mesh.fabric.cut_one_way(hosts([peer]), [second[0]], kind="udp")
     opened = record_streams(mesh, peer)
     peer.gossip.join([member.address, second], mesh.now)
     mesh.run_for(30)

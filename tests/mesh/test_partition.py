@@ -353,13 +353,10 @@ def test_a_partition_between_peers_is_a_rule_like_any_other() -> None:
 def test_equal_halves_ask_for_no_confirmations():
     mesh = Mesh(1, trace=False)
     peers = mesh.settle(6)
-    pinged = []
-    contacts = peers[0].gossip.inside.contacts
-    contact = contacts.contact
-    contacts.contact = lambda row, first: pinged.append(row.status) or contact(row, first)
+    quorum = peers[0].gossip.inside.membership.quorum
+    asked_with = []
+    quorum.awaited = lambda: asked_with.append(quorum.votes()) or []
     mesh.cut(peers[:3], peers[3:])
-    mesh.run_until(lambda: peers[0].gossip.others_living == 2, 60)
-    mesh.run_for(15)
-    pinged.clear()
-    mesh.run_for(300)
-    assert set(pinged) == {Status.DEAD}
+    mesh.run_for(60)
+    assert quorum.votes() == (3, 6)
+    assert (3, 6) not in asked_with

@@ -1,7 +1,5 @@
 """Simulated peers that stall again and again, as beside a thread that holds the GIL."""
 
-from functools import partial
-
 from gossamer.gossip import Doubt, DoubtChanged
 
 
@@ -15,14 +13,11 @@ def keep_stalling(mesh, peer, stall, calm, rng, *, jitter=0.0):
         mesh.clock.call_at(mesh.now + seconds, lambda _: peer.running and action(), None)
 
     def pause():
-        seconds = stall * (1 - jitter * rng.random())
         peer.pause()
-        later(seconds, partial(resume, seconds))
+        later(stall * (1 - jitter * rng.random()), resume)
 
-    def resume(seconds):
+    def resume():
         peer.resume()
-        peer.gossip.lagged(seconds, mesh.now)
-        peer.drain()
         later(calm * (1 - jitter * rng.random()), pause)
 
     later((stall + calm) * rng.random(), pause)

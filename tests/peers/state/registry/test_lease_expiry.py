@@ -345,6 +345,22 @@ def test_only_a_live_owners_reminder_displaces_only_an_absent_ones(absent, dropp
     assert (bool(bench.remote_op("two")), bench.count("overrides_dropped")) == (dropped, dropped)
 
 
+def test_a_reminder_for_an_absent_owner_waits_without_a_timer():
+    bench = _with_two_reminders()
+    bench.fail("a")
+    bench.run(60)
+    assert bench.registry.deadline > bench.now + 1
+
+
+def test_a_reminder_replaces_the_remote_op_for_its_instance_in_a_full_queue():
+    bench = RegistryBench(overrides=1)
+    bench.put("a", record())
+    bench.set_status()
+    bench.put("b", removal(-50, "a"))
+    bench.withdraw("b", removal(-50, "a"))
+    assert bench.seconds_until(lambda: bench.remote_op().kind is RemoteOpKind.REMOVE) < 2
+
+
 def test_a_reminder_for_a_live_owner_takes_the_next_room():
     bench = _with_two_reminders()
     bench.run(60)

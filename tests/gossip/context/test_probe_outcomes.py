@@ -83,3 +83,14 @@ def test_some_are_always_taken_to_be_left() -> None:
     """The share of answering members is at least an eighth, which bounds the budget of probes."""
     assert _after("-" * 30).share == 1 / 8
     assert _after("").share == 1.0
+
+
+@pytest.mark.parametrize(("status", "is_loss"), [(Status.LEFT, False), (Status.DEAD, True)])
+def test_members_that_have_left_are_not_missing(status, is_loss):
+    answers = _after("---+")
+    assert answers.is_loss
+    for number in range(2):
+        update = MemberUpdate(f"m{number}", 1, 0, status, ("10.0.0.1", number + 1), "", 1)
+        answers._table.put(update, 1.0)
+    answers.look(1.0)
+    assert answers.is_loss == is_loss

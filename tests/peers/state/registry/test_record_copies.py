@@ -87,7 +87,7 @@ def _restore_lease(bench, fields):
     expired = bench.shown()
     bench.withdraw("b", record())
     restoration = Restoration(expired, expired.change(), TTL)
-    assert bench.registry.expired_leases().restore([restoration], bench.now) == 1
+    assert bench.registry.expired_leases().restore([restoration], bench.now) == [expired]
 
 
 def _hold_permanent(bench, fields):

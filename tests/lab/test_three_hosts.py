@@ -1,13 +1,16 @@
 """The tutorial "Three hosts", typed as written on hosts with its names and addresses."""
 
+import json
 import re
 import shutil
+import time
+from urllib.request import ProxyHandler, build_opener
 
 import pytest
 from manual import code_blocks, manual_page, named_files
 from real.namespaces import needs_namespaces
 from real.needed import needs
-from real.processes import START_LIMIT, eventually
+from real.processes import START_LIMIT, eventually, meanwhile
 from real.shells import shell_on
 
 pytestmark = [*needs_namespaces(), needs("curl", "node"), pytest.mark.long, pytest.mark.extras]
@@ -36,6 +39,21 @@ def await_calls(loop, response, count):
     )
 
 
+def get(url):
+    with build_opener(ProxyHandler({})).open(url, timeout=START_LIMIT) as response:
+        return response.read()
+
+
+def every_listed_shop_responds():
+    """Call all instances a second after their lookup; the page's loop can miss a short gap."""
+    try:
+        instances = json.loads(get("http://127.0.0.1:8761/v1/services/shop"))["instances"]
+        time.sleep(1)
+        return [get(f"http://{each['address']}:{each['port']}/") for each in instances] != []
+    except OSError:
+        return False
+
+
 def test_a_release_fails_no_call_and_calls_survive_a_dead_host(lab):
     keygen, run, members, start, call, keep_calling, release, outage, forget = code_blocks(PAGE, "")
     (shop,), (released,) = code_blocks(PAGE, "js"), code_blocks(PAGE, "text")
@@ -60,10 +78,11 @@ def test_a_release_fails_no_call_and_calls_survive_a_dead_host(lab):
 
     loop.type(keep_calling)
     await_calls(loop, old, 1)
-    for host, shell in shells.items():
-        assert "Error" not in shell.run(release.replace("10.0.0.8", host.address))
-        user.follow(all_up)
-    await_calls(loop, new, 3)
+    with meanwhile({"calls succeed": lambda: first.call(every_listed_shop_responds)}):
+        for host, shell in shells.items():
+            assert "Error" not in shell.run(release.replace("10.0.0.8", host.address))
+            user.follow(all_up)
+        await_calls(loop, new, 3)
     assert "FAIL" not in results(loop)
 
     servers[-1].interfaces[0].set_carrier(False)

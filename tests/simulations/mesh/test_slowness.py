@@ -135,13 +135,22 @@ def test_a_slow_process_reports_its_lag(mesh: Mesh, each: float, is_late: bool) 
     assert is_overloaded(mesh["p0"]) == is_late
 
 
-def test_a_new_process_does_not_report_the_lag_of_the_last_one(mesh: Mesh) -> None:
-    mesh.charge(Costs(), 2)
-    mesh["p0"].pause()
-    mesh.run_for(2)
-    mesh["p0"].restart()
-    mesh.run_for(2)
-    assert not is_overloaded(mesh["p0"])
+def test_a_queue_of_short_turns_is_no_lag(lonely: Mesh) -> None:
+    peer = lonely["p0"]
+    peer.slow_down(0.1)
+    flood(lonely, peer, 30)
+    lonely.run_for(5)
+    assert not is_overloaded(peer)
+
+
+def test_a_new_process_does_not_report_the_lag_of_the_last_one(lonely: Mesh) -> None:
+    peer = lonely["p0"]
+    peer.slow_down(1.0)
+    flood(lonely, peer, 5)
+    lonely.run_for(1.5)
+    peer.restart()
+    lonely.run_for(2)
+    assert not is_overloaded(peer)
 
 
 def test_a_mesh_that_stands_for_swim_reports_no_lags() -> None:

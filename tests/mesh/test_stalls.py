@@ -13,31 +13,25 @@ from gossamer.simulations import Mesh
 pytestmark = pytest.mark.long
 
 
-def stalling_mesh(seed, who):
-    """Return a mesh, the peers that stall in a random rhythm, and one that may fall silent."""
-    rng = Random(f"{seed} {who}")
-    mesh = Mesh(seed, trace=False)
-    *others, last = mesh.settle(rng.choice([2, 3, 4, 6, 10]))
-    count = {"one": 1, "some": rng.randint(1, len(others)), "all": len(mesh)}[who]
-    busy = [*reversed(others), last][:count]
-    stall, calm = rng.choice([0.3, 0.5, 1, 2, 3]), rng.choice([0.05, 0.2, 0.5, 1, 2, 4])
-    jitter = rng.choice([0, 0.5])
-    for peer in busy:
-        keep_stalling(mesh, peer, stall, calm, rng, jitter=jitter)
-    return mesh, busy, last
-
-
 @pytest.mark.parametrize("who", ["one", "some", "all"])
 @pytest.mark.parametrize("seed", trial_seeds(50, quick=4))
 def test_a_silent_host_is_avoided_and_no_healthy_member_dies(who, seed):
-    mesh, busy, silent = stalling_mesh(seed, who)
+    rng, mesh = Random(f"{seed} {who}"), Mesh(seed, trace=False)
+    *others, silent = mesh.settle(rng.choice([2, 3, 4, 6, 10]))
+    count = {"one": 1, "some": rng.randint(1, len(others)), "all": len(mesh)}[who]
+    busy = [*reversed(others), silent][:count]
+    stall, gap = rng.choice([0.3, 0.5, 1, 2, 3]), rng.choice([0.05, 0.2, 0.5, 1, 2, 4])
+    jitter = rng.choice([0, 0.5])
+    for peer in busy:
+        keep_stalling(mesh, peer, stall, gap, rng, jitter=jitter)
     mesh.run_for(75)  # longer than the members' patience with an overload
     calm = {peer.name for peer in mesh if peer not in busy}
-    others = [peer for peer in mesh if peer is not silent]
     marked = {event.name for _, _, event in mesh.events(DoubtChanged)}
     assert not marked & calm
     silent.crash(host=True)
-    mesh.run_until(lambda: all(avoids(peer, silent) for peer in others), 25, step=0.25)
+    # If all peers stall that long, each round trip takes seconds, and a verdict needs five.
+    limit = 35 if who == "all" and stall >= 2 else 20
+    mesh.run_until(lambda: all(avoids(peer, silent) for peer in others), limit, step=0.25)
     members = [peer.gossip.members[silent.name] for peer in others]
     mesh.run_until(lambda: all(each.status is Status.DEAD for each in members), 90, step=1)
     assert {event.member.name for _, _, event in mesh.events(MemberFailed)} == {silent.name}

@@ -63,7 +63,7 @@ class Member:
     def read(self) -> None:
         """Take the new reports; they are whole lines, since short writes to a pipe are atomic."""
         if self.process.poll() is not None:
-            raise RuntimeError(f"{self.name} exited; see {LOG}")
+            raise RuntimeError(f"{self.name} exited with {self.process.returncode}; see {LOG}")
         for line in (self.process.stdout.readall() or b"").decode().splitlines():
             subject, state, at = line.split()
             self.reports[subject].append((state, float(at)))

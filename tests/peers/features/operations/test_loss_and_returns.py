@@ -1,4 +1,4 @@
-"""`loss` lasts on a side without a quorum, whoever returns to it; a restored quorum ends it."""
+"""`loss` lasts on a side without a majority, whoever returns to it; a restored one ends it."""
 
 import random
 
@@ -150,7 +150,6 @@ def test_a_peer_that_restarts_at_once_in_an_even_split_keeps_the_mark(disks):
 
 @pytest.mark.parametrize("seed", sampled(range(12), in_ci=[6]))
 def test_a_rolling_restart_keeps_loss_in_an_even_split(seed):
-    """bounds.md has the exception: a peer starts together with its seed."""
     rng = random.Random(seed)
     near, far = [("a, b, c", "d, e, f"), ("a, b", "d, e")][seed % 2]
     # An earlier member counts for the size of the mesh; two of five would be no mass loss.
@@ -202,10 +201,7 @@ def test_restarts_that_overlap_keep_loss_in_an_even_split(seed):
 
 @pytest.mark.parametrize("seed", sampled(range(24), in_ci=[0, 7]))
 def test_restarts_after_a_small_loss_leave_no_mark(seed):
-    """The peer that stays up is alone for a moment, and then rightly reports `loss`.
-
-    bounds.md has the exception: peers that start at the same moment.
-    """
+    """The peer that stays up is alone for a moment, and then rightly reports `loss`."""
     rng = random.Random(seed)
     restarting, lost = [("b", "d"), ("b, c", "d, e"), ("b, c", "d")][seed % 3]
     ending = rng.choice(["are killed", "stop gracefully"])
@@ -220,19 +216,18 @@ def test_restarts_after_a_small_loss_leave_no_mark(seed):
     assert play(["; ".join(rows)], seed=seed) == [[f"a, {restarting}: nothing"]], rows
 
 
-def test_a_host_that_restores_the_quorum_under_a_new_name_inherits_no_loss():
+def test_a_host_that_restores_the_majority_under_a_new_name_inherits_no_loss():
     outage = "a, b, c, d, e, f form a mesh; b, c, d, e, f lose power; 90 s pass"
-    outputs = play([f"{outage}; b restarts; 15 s pass", "c restarts under a new name; 15 s pass"])
-    assert outputs == [["a, b: nothing [loss]"], ["a, b, c: nothing"]]
+    half = f"{outage}; b restarts; c restarts under a new name; 15 s pass"
+    outputs = play([half, "d restarts under a new name; 15 s pass"])
+    assert outputs == [["a, b, c: nothing [loss]"], ["a, b, c, d: nothing"]]
 
 
 @pytest.mark.outside_ci
-def test_a_partial_recovery_stays_marked_until_the_loss_is_accepted():
-    """The example of failure-model.md."""
+def test_a_partial_recovery_ends_the_mark_once_more_than_half_run():
     outage = "a, b are the seeds; a, b, c, d, e, f, g form a mesh; c, d, e, f, g lose power"
-    recovery = "60 s pass; c restarts; h joins; i joins; j joins; 17 min pass"
-    outputs = play([f"{outage}; {recovery}", "accept-loss at a"])
-    assert outputs == [["a, b, c, h, i, j: nothing [loss]"], ["a, b, c, h, i, j: nothing"]]
+    outputs = play([f"{outage}; 60 s pass; c restarts; 17 min pass", "h joins; 5 s pass"])
+    assert outputs == [["a, b, c: nothing [loss]"], ["a, b, c, h: nothing"]]
 
 
 @pytest.mark.parametrize(("near", "far", "dying"), [(1, 1, 0), (2, 2, 0), (2, 2, 1), (2, 5, 3)])

@@ -1,0 +1,48 @@
+"""The lasting mark `loss` at real peers whose hosts are cut off, reboot, and are replaced."""
+
+import pytest
+from real.namespaces import needs_namespaces
+from real.needed import outside_ci
+from real.processes import everywhere, throughout
+
+pytestmark = [*needs_namespaces(), pytest.mark.long, outside_ci]
+
+
+def start_mesh(hosts):
+    peers = [host.peer(f"p{n}", "--join", hosts[0].seed) for n, host in enumerate(hosts)]
+    everywhere(peers, lambda peer: peer.is_calm(len(peers)), 60)
+    return peers
+
+
+def assert_stay_marked(peers, alive):
+    """The mark of failing probes ends five seconds after the last death."""
+    everywhere(peers, lambda peer: len(peer.members("alive", "suspect")) == alive, 90)
+    throughout(lambda: all("loss" in peer.reasons() for peer in peers), 15)
+
+
+def test_both_halves_stay_marked_while_a_host_reboots(lab):
+    a, b, c, d = hosts = lab.hosts(4)
+    peers = start_mesh(hosts)
+    lab.cut([a, b], [c, d])
+    assert_stay_marked(peers, 2)
+    power_cut = [lab.drop(a, b), lab.drop(b, a)]
+    peers[1].kill()
+    everywhere(peers[:1], lambda peer: len(peer.members("dead")) == 3, 90)
+    for fault in power_cut:
+        fault.end()
+    peers[1] = b.peer("p1", "--join", a.seed)
+    assert_stay_marked(peers, 2)
+    lab.heal()
+    everywhere(peers, lambda peer: peer.is_calm(4), 90)
+
+
+def test_the_mark_ends_when_the_last_lost_host_is_replaced(lab):
+    hosts = lab.hosts(8)
+    peers = start_mesh(hosts[:5])
+    lab.cut(hosts[2:5], hosts[:2] + hosts[5:])
+    while len(peers) > 2:
+        peers.pop().kill()
+    for number, host in enumerate(hosts[5:], 5):
+        assert_stay_marked(peers, len(peers))
+        peers.append(host.peer(f"p{number}", "--join", hosts[0].seed))
+    everywhere(peers, lambda peer: len(peer.members("alive")) == 5 and not peer.reasons(), 30)

@@ -124,7 +124,7 @@ def test_the_simulator_samples_have_the_current_figures(page: Path) -> None:
     assert simulator_samples.with_current_output(page) == page.read_text()
 
 
-@pytest.mark.parametrize("page", ["peers.md", "dns.md", "deploy.md"])
+@pytest.mark.parametrize("page", ["dns.md", "deploy.md"])
 def test_settings_in_the_pages_are_accepted(page: str, tmp_path: Path) -> None:
     """A peer accepts the settings file that the page shows."""
     (block,) = (
@@ -248,7 +248,7 @@ def test_the_website_is_built_without_a_warning(tmp_path: Path) -> None:
     ]
     assert 'id="lookup"' in (tmp_path / "reference/python-peer/index.html").read_text()
     assert "gossamer_uptime_seconds" in (tmp_path / "guides/run/metrics/index.html").read_text()
-    assert 'href="guides/run/peers/"' in (tmp_path / "index.html").read_text()
+    assert 'href="guides/run/deploy/"' in (tmp_path / "index.html").read_text()
 
 
 @pytest.mark.processes

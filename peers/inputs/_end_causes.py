@@ -1,6 +1,6 @@
 """The causes of an instance's end, in words."""
 
-# By the `why` of an event; docs/guides/run/history.md lists them.
+# By the `why` of an event; docs/guides/run/dashboard.md lists them.
 _CAUSES = {
     "deregistered": "it was deregistered at {by}",
     "failed": "its program or its health check failed at {member}",

@@ -16,7 +16,7 @@ from samples.deployed import manifests
 
 pytestmark = [pytest.mark.processes, pytest.mark.extras]
 
-PAGE = manual_page("kubernetes.md")
+PAGE = manual_page("containers.md")
 DEPLOYMENT, POD_MONITOR = map(yaml.safe_load, code_blocks(PAGE, "yaml"))
 [CONTAINER] = DEPLOYMENT["spec"]["template"]["spec"]["containers"]
 LIMIT = 60.0

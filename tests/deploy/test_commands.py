@@ -12,7 +12,7 @@ def test_each_file_has_its_command_lines() -> None:
     """Without any command lines, for example after a change of format, the next test is empty."""
     places = {place for place, _ in command_lines()}
     assert places >= {
-        *("operations.md", "containers.md", "kubernetes.md"),
+        *("operations.md", "containers.md"),
         *("gossamer.service", "Containerfile", "web"),
         *("StatefulSet/gossamer", "DaemonSet/gossamer-node", "Deployment/orders"),
     }

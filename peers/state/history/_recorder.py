@@ -4,7 +4,7 @@ Within a turn, the events of the core come first, and then the changes of lookup
 
 The sentences for events of the core are in peers/system/log/_sentences.py, since the log uses
 them too.
-The `change` of each event is here, and docs/guides/run/history.md explains it.
+The `change` of each event is here, and docs/guides/run/dashboard.md explains it.
 The causes of changes of instances are in peers/state/registry/_change_notifier.py.
 """
 

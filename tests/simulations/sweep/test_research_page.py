@@ -25,7 +25,8 @@ def test_the_sweep_gives_the_load_of_swim_in_the_columns_of_the_page(tmp_path):
             )
 
     path = tmp_path / "swim.toml"
-    path.write_text(code_blocks(PAGE, "toml")[0])
+    [swim] = (block for block in code_blocks(PAGE, "toml") if "SWIM" in block)
+    path.write_text(swim)
     plan = make_plan(str(path), {"loss": ["0", "0.2", "0.5"]}, seeds=1, changes={"peers": "8"})
 
     run_sweep(plan, tmp_path, backend)

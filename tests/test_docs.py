@@ -297,13 +297,14 @@ def test_the_examples_of_http_clients_run(tmp_path: Path) -> None:
 
 @pytest.mark.sockets
 def test_the_clients_of_a_peer_elsewhere_run(capsys: pytest.CaptureFixture[str]) -> None:
-    """The programs in docs/guides/embed/remote.md work with the address of a running peer."""
-    programs = code_blocks(manual_page("remote.md"), "python")[:2]
+    """The programs in docs/guides/embed/attach.md work with the address of a running peer."""
+    blocks = code_blocks(manual_page("attach.md"), "python")
+    programs = [block for block in blocks if "10.0.0.5:8761" in block]
     with run_in_thread(PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0")) as peer:
         assert peer.http_address is not None
         for program in programs:
             there = program.replace("10.0.0.5:8761", format_address(peer.http_address))
-            exec(compile(there, "docs/guides/embed/remote.md", "exec"), {})
+            exec(compile(there, "docs/guides/embed/attach.md", "exec"), {})
     assert capsys.readouterr().out == "http://10.0.0.9:8080\n0 instances\n"
 
 

@@ -1,4 +1,4 @@
-"""`gossamer import` with a real Consul agent, as moving-from-consul.md describes."""
+"""`gossamer import` with a real Consul agent, as consul.md describes."""
 
 import json
 from base64 import b64decode

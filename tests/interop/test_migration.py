@@ -1,4 +1,4 @@
-"""The migration from real Eureka servers to peers that moving-from-eureka.md describes."""
+"""The migration from real Eureka servers to peers that eureka.md describes."""
 
 import json
 import re
@@ -33,7 +33,7 @@ def sources(peer: RunningPeer) -> dict[str, set[str]]:
 
 def documented(servers: list[int], mesh: list[RunningPeer]) -> dict[str, Any]:
     """Return the page's settings for Spring's clients meanwhile, with these addresses."""
-    page = manual_page("moving-from-eureka.md").read_text()
+    page = manual_page("eureka.md").read_text()
     (block,) = re.findall(r"```yaml\n([^`]*servers,peers[^`]*)```", page)
     for number, port in enumerate(servers, 1):
         block = block.replace(f"eureka-{number}:8761", f"localhost:{port}")

@@ -1,4 +1,4 @@
-"""Real clients of Nacos move to the mesh, as docs/guides/move/moving-from-nacos.md describes.
+"""Real clients of Nacos move to the mesh, as docs/guides/integrate/nacos.md describes.
 
 A peer of another mesh takes the place of their old server.
 """

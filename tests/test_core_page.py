@@ -1,4 +1,4 @@
-"""Integrations load when docs/explanation/core.md says that they do."""
+"""Integrations load when docs/contributing/core.md says that they do."""
 
 import json
 import re

@@ -23,7 +23,7 @@ from gossamer.cli import main
 from gossamer.peers import format_address
 
 _ROOT = Path(__file__).resolve().parents[1]
-_PAGES = [_ROOT / "README.md", *manual_pages()]
+_PAGES = [_ROOT / "README.md", *manual_pages(), *sorted(_ROOT.glob("benchmarks/results/*.md"))]
 _CONTRIBUTOR_PAGES = [
     _ROOT / f"{name}.md"
     for name in ("CONTRIBUTING", "RELEASING", "SECURITY", "tests/README", "benchmarks/README")

@@ -46,7 +46,7 @@ def run_pytest(*arguments, cwd):
 def test_each_promise_of_the_manual_has_guards():
     page = (_TESTS.parent / "docs/explanation/failure-model.md").read_text()
     promises = re.findall(
-        r"^\d\. \*\*(.+?):?\*\*", page.partition("### Invariants")[0], re.MULTILINE
+        r"^\d\. \*\*(.+?):?\*\*", page.partition("## Why a response")[0], re.MULTILINE
     )
     assert len(promises) == 5
     assert all(GUARDS.get(promise) for promise in promises)

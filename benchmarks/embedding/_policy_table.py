@@ -1,4 +1,4 @@
-"""The table of `calls_by_name --policies`; docs/explanation/balancing.md explains it."""
+"""The table of `calls_by_name --policies`; benchmarks/results/balancing.md explains it."""
 
 import logging
 from itertools import product

@@ -10,7 +10,7 @@ rounds, so that a change of the machine's speed affects all alike. Times are med
 `reconnects` is a share of all their calls. gRPC makes unary calls, and has no figure for
 `--against`.
 
-`--policies` runs on a virtual clock instead; docs/explanation/balancing.md explains its table.
+`--policies` runs on a virtual clock instead; benchmarks/results/balancing.md explains its table.
 """
 
 import asyncio

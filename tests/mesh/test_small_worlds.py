@@ -132,6 +132,7 @@ def test_the_promises_are_those_of_the_manual() -> None:
     """A promise that the manual words differently would no longer be the one that users read."""
     page = manual_page("failure-model.md").read_text()
     promised, _, limited = page.partition("## What it does not promise")
+    promised += manual_page("invariants.md").read_text()
     assert [promise for promise in ALL if promise not in promised] == []
     assert [limit for limit in LIMITS if limit not in limited] == []
 

@@ -24,7 +24,7 @@ The files here connect them:
     backups           reads the permanent instances of a snapshot, and merges them
     expired_leases    restores leases that have expired
 
-docs/explanation/instance-life.md shows the states of an instance, and its grace periods.
+docs/contributing/instance-life.md shows the states of an instance, and its grace periods.
 """
 
 from ._change_notifier import InstanceChange as InstanceChange

@@ -20,7 +20,7 @@ From a received record to the lookup:
     _readiness           whether lookups show all records that have arrived
     _propagation_delays  measures how long registrations take to arrive
 
-Grace periods; docs/explanation/instance-life.md has the failure that each prevents:
+Grace periods; docs/contributing/instance-life.md has the failure that each prevents:
 
     _restart_grace       keeps the instances of a peer that has announced its restart
     _expiry_grace        keeps a lease that expired elsewhere, until its owner responds

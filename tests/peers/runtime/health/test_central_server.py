@@ -14,7 +14,7 @@ def test_the_latest_report_counts_whichever_peer_gets_it(seed):
     plan = plan_of(seed)
     allowed = 0 if plan.fault_kind in {"none", "path"} else DETECTION
     for client, counts in play(plan).items():
-        # Two peers then run different kinds of checks; docs/reference/bounds.md has that case.
+        # Two peers then run different kinds of checks; docs/contributing/bounds.md has that case.
         if client.release is None or client.release.check.ttl is not None:
             assert counts["false DOWN"] + counts["false UP"] <= allowed, client
         # Each of these changes the instance when it begins and when it ends.

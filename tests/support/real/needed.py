@@ -11,29 +11,20 @@ import pytest
 outside_ci = pytest.mark.outside_ci
 only_all = pytest.mark.skipif("GOSSAMER_INTEROP" not in os.environ, reason="for `make interop-all`")
 
-# The Debian package of each program.
+# The Debian package of each program, where it has another name.
 _PACKAGES: Final = {
-    "bash": "bash",
     "busybox": "busybox-static",
     "cc": "gcc",
-    "chromium-headless-shell": "chromium-headless-shell",
-    "containerd": "containerd",
-    "curl": "curl",
     "dockerd": "docker.io",
     "ip": "iproute2",
     "lua5.1": "lua5.1 lua-socket lua-cjson",
     "nft": "nftables",
     "node": "nodejs",
-    "podman": "podman",
-    "prometheus": "prometheus",
     "promtool": "prometheus",
-    "redis-server": "redis-server",
-    "runc": "runc",
     "setpriv": "util-linux",
     "setsid": "util-linux",
     "systemd-analyze": "systemd",
     "unshare": "util-linux",
-    "victoria-metrics": "victoria-metrics",
 }
 
 
@@ -42,7 +33,7 @@ def missing(*programs: str) -> str | None:
     absent = [program for program in programs if shutil.which(program) is None]
     if not absent:
         return None
-    packages = " ".join(_PACKAGES[program] for program in absent)
+    packages = " ".join(_PACKAGES.get(program, program) for program in absent)
     return f"needs {' and '.join(absent)} (on Debian: apt-get install {packages})"
 
 

@@ -28,7 +28,7 @@ def test_the_scenario_of_the_help_runs_alike_from_a_file_and_a_mapping():
 
 @pytest.mark.long
 def test_the_program_of_the_guide_runs():
-    [*_, program], names = code_blocks(manual_page("simulate.md"), "python"), {}
+    [program], names = code_blocks(manual_page("simulate.md"), "python"), {}
     exec(program, names)
     assert names["report"].healing.heals == 1
 

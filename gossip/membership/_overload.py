@@ -38,11 +38,10 @@ class Overload(Component):
     def __init__(self, context: Context, local_member: LocalMember) -> None:
         super().__init__(context)
         self._limit = context.config.probe_timeout / 2
+        self._health = context.health
         self._local_member = local_member
         self._until: float | None = None
         self._announced_at = float("-inf")
-        self.lagged_at = float("-inf")
-        """When the driver was last blocked for too long."""
 
     @property
     def reason(self) -> Reason | None:
@@ -53,7 +52,7 @@ class Overload(Component):
         """Note that the driver was blocked for `lag` seconds."""
         if lag <= self._limit:
             return
-        self.lagged_at = now
+        self._health.lagged_at = now
         if self._until is None:
             self._events.append(ConditionChanged())
             self._timers.at(now + _LASTS, self._end)

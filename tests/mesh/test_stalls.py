@@ -56,3 +56,15 @@ def test_only_a_long_pause_drops_probes_and_lowers_local_health(seconds, abandon
     bench.core.tick(bench.now)
     assert bench.counts("lags", "probes_abandoned") == (1, abandons)
     assert bench.core.health == abandons
+
+
+@pytest.mark.parametrize("seed", trial_seeds(20, quick=3))
+def test_peers_whose_nacks_are_always_late_do_not_wait_for_each_other(seed):
+    """In one rhythm, a relay's nack takes a stall longer than the prober waits."""
+    rng, mesh = Random(seed), Mesh(seed, trace=False)
+    *others, silent = mesh.settle(4)
+    for peer in mesh:
+        keep_stalling(mesh, peer, 3.0, 0.2, rng)
+    mesh.run_for(20)
+    silent.crash(host=True)
+    mesh.run_until(lambda: all(avoids(peer, silent) for peer in others), 35, step=0.25)

@@ -287,6 +287,22 @@ def test_silent_relays_count_against_the_prober(relays, nacks, has_nacks, health
     assert judge.urgent.mock_calls == [call.draw(), call.start(judge.now)]
 
 
+@pytest.mark.parametrize(
+    ("lagged_ago", "heard_ago", "accused_ago", "is_isolated"),
+    [(0.5, 0.5, 2, False), (2, 0.5, 2, True), (0.5, 2, 2, True), (0.5, 0.5, 0.5, True)],
+)
+def test_missing_nacks_do_not_isolate_a_lagging_prober_that_hears_a_relay(
+    lagged_ago, heard_ago, accused_ago, is_isolated
+):
+    judge = Judge()
+    judge.context.health.lagged_at = judge.now - lagged_ago
+    judge.context.health.accused_at = judge.now - accused_ago
+    judge.rows["a"].heard = judge.now - heard_ago
+    judge.conclude(relays="abc")
+    assert judge.context.isolation.isolated == is_isolated
+    assert judge.target.status is (Status.ALIVE if is_isolated else Status.SUSPECT)
+
+
 def test_three_silent_targets_in_a_row_isolate_the_prober():
     judge = Judge()
     for name in "tab":

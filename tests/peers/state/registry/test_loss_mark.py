@@ -28,8 +28,8 @@ class Peer:
 
     def __init__(self, members, story=""):
         self.core = core = ScriptedCore()
-        self.shortfall = 0
-        core.warn_newcomers = lambda lost, *_: setattr(self, "shortfall", lost)
+        self.shortfall, self.vacant_hosts, self.has_half = 0, (), False
+        core.warn_newcomers = self._warn_newcomers
         settled = SettledDeaths(core, is_alive_at=self._is_alive_at, is_reporter=lambda: False)
         self.mark = LossMark(core, SeatReader(core, settled, lambda name: len(name) <= 2))
         self._settled = settled
@@ -113,6 +113,9 @@ class Peer:
 
     def record(self, key=CENSUS):
         return self.core.part.records.get(key)
+
+    def _warn_newcomers(self, lost, _names, vacant_hosts=(), *, has_half=False):
+        self.shortfall, self.vacant_hosts, self.has_half = lost, vacant_hosts, has_half
 
     def _end(self, letter, status):
         member = self.core.members.get(f"{letter}2") or self.core.members[_name(letter)]
@@ -226,6 +229,22 @@ def _name(letter):
 def test_a_peer_is_marked_while_many_are_missing(members, story, shortfall):
     peer = Peer(members, story)
     assert (peer.shortfall, peer.mark.reason is not None) == (shortfall, shortfall > 0)
+
+
+@pytest.mark.parametrize(
+    ("members", "story", "has_half"),
+    [
+        ("abc", "die:ab", True),
+        ("abcd", "die:abc", False),
+        ("abcd", "die:abc live:x", True),
+        ("abcd", "die:abc live:X", False),
+        ("ab123", "die:a123", True),
+        ("abc123", "die:abc", False),
+    ],
+)
+def test_the_main_side_needs_half_of_the_census(members, story, has_half):
+    peer = Peer(members, story)
+    assert (peer.mark.reason is not None, peer.has_half) == (True, has_half)
 
 
 def test_a_replacement_that_joins_before_the_deaths_counts_itself_as_new():

@@ -10,7 +10,11 @@ pytestmark = [*needs_namespaces(), pytest.mark.long, outside_ci]
 
 def start_mesh(hosts):
     peers = [host.peer(f"p{n}", "--join", hosts[0].seed) for n, host in enumerate(hosts)]
-    everywhere(peers, lambda peer: peer.is_calm(len(peers)), 60)
+    # A member that a peer has never heard is dropped in a cut, unless it has an instance.
+    for peer in peers:
+        peer.register("web", peer.name)
+    names = {peer.name for peer in peers}
+    everywhere(peers, lambda peer: peer.is_calm(len(peers)) and peer.lookup("web") == names, 60)
     return peers
 
 

@@ -182,6 +182,13 @@ def test_a_partition_has_one_warning(mesh: MeshView) -> None:
     assert "degraded" not in following
 
 
+def test_a_host_that_is_cut_off_has_one_warning(mesh: MeshView) -> None:
+    """The loss of one host is not called a partition."""
+    mesh.info["reasons"] = [{"code": code, "text": LONG} for code in ("loss", "unverified")]
+    warnings = [line.strip() for line in draw(Screen(mesh)) if "degraded" in line]
+    assert warnings == ["degraded: this peer may be cut off; see 'gossamer info'"]
+
+
 def test_many_instances_have_a_line_each(mesh: MeshView) -> None:
     """The reasons are cut then, and the frame still fits the terminal."""
     mesh._service = "shop"

@@ -122,6 +122,12 @@ def test_each_remedy_is_named_once_and_two_are_compared(answers, blockage, lost,
     assert output.count("never forget them during a partition") == (has_choice or bool(blockage))
 
 
+def test_a_refused_join_names_flags(answers):
+    refusal = "give it an address with the setting bind or the setting advertise"
+    answers["/v1/info"] = {**INFO, "refused": [refusal]}
+    assert "give it an address with --bind or --advertise\n" in gossamer("info").out
+
+
 def test_a_mesh_without_a_live_seed_is_not_well(answers):
     answers["/v1/info"] = {**INFO, "no_live_seed": True}
     sentence, line, *_ = gossamer("info").out.splitlines()

@@ -247,8 +247,7 @@ def test_the_operator_is_told_ever_more_rarely_why_nobody_was_met() -> None:
     assert not bench.core.reasons
 
 
-def _after(bench: Bench, reason: str) -> str:
-    """Return the operator's text about the only seed if each exchange ends with `reason`."""
+def _report_after(bench: Bench, reason: str) -> NobodyMet:
     bench.core.join(SEEDS[:1], bench.now)
     for _ in range(70):
         bench.run(0.1)
@@ -256,7 +255,12 @@ def _after(bench: Bench, reason: str) -> str:
             if reason:
                 call.fail(reason, bench.now)
     *_, line = bench.events(NobodyMet)
-    [failure] = line.failures
+    return line
+
+
+def _after(bench: Bench, reason: str) -> str:
+    """Return the operator's text about the only seed if each exchange ends with `reason`."""
+    [failure] = _report_after(bench, reason).failures
     return str(failure).removeprefix("seed 10.1.1.1:1 ")
 
 
@@ -277,6 +281,11 @@ def _after(bench: Bench, reason: str) -> str:
 def test_each_failure_has_its_words(reason: str, said: str) -> None:
     """The operator gets a text for each failure, and for an exchange that hangs."""
     assert _after(Bench(), reason) == said
+
+
+def test_a_seed_that_speaks_another_protocol_may_be_an_http_port() -> None:
+    line = _report_after(Bench(), "garbage")
+    assert line.remedies == ("give a peer's gossip port, not its HTTP port",)
 
 
 def test_a_seed_is_blamed_only_when_it_has_had_time_to_respond() -> None:

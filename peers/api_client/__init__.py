@@ -13,6 +13,8 @@ from ._errors import (
     ResponseLost as ResponseLost,
     certificate_refusal as certificate_refusal,
     error_kind as error_kind,
+    explain_host as explain_host,
+    explain_port as explain_port,
     may_fail_over as may_fail_over,
 )
 from ._event_stream import (

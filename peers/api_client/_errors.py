@@ -1,10 +1,16 @@
 """What the error responses of a peer mean."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 from typing import Any
 
+from gossamer.peers.inputs import Server
+
 from ._messages import Reply
+from ._settings import DEFAULT_HTTP
+
+# The default of `gossamer run`, and those of further peers on a host.
+GOSSIP_PORTS = range(7940, 7961)
 
 
 class ErrorKind(Enum):
@@ -69,3 +75,24 @@ def certificate_refusal(error: BaseException) -> str | None:
     """Return why a peer has refused the client's certificate, if the error is such a TLS alert."""
     has_expired = str(getattr(error, "reason", "")).endswith("ALERT_CERTIFICATE_EXPIRED")
     return "this client's certificate has expired" if has_expired else None
+
+
+def explain_port(servers: Sequence[Server]) -> str | None:
+    """Return the cause and the remedy if an address at which no peer responds has a gossip port."""
+    port = next((server.port for server in servers if server.port in GOSSIP_PORTS), None)
+    if port is None:
+        return None
+    return (
+        f"{port} is usually a gossip port; give the peer's HTTP address, which by default is"
+        f" {DEFAULT_HTTP} on its own host"
+    )
+
+
+def explain_host(servers: Sequence[Server]) -> str | None:
+    """Return the likely cause and the remedy if no address is on loopback."""
+    if any(each.host in ("localhost", "::1") or each.host.startswith("127.") for each in servers):
+        return None
+    return (
+        "check that a peer runs there and listens at that address; by default, a peer serves HTTP"
+        " only to its own host"
+    )

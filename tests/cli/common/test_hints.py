@@ -92,3 +92,33 @@ def test_a_gossip_port_in_http_is_named(monkeypatch, port, is_named):
     assert result.code == 3
     assert (f"{port} is usually a gossip port" in result.err) == is_named
     assert ("start one" in result.err) != is_named
+
+
+@pytest.mark.parametrize(
+    ("host", "is_remote"),
+    [
+        ("10.0.0.7", True),
+        ("web-1", True),
+        ("127.0.0.2", False),
+        ("localhost", False),
+        ("[::1]", False),
+    ],
+)
+def test_a_peer_on_another_host_may_run_although_it_refuses(monkeypatch, host, is_remote):
+    monkeypatch.setattr(PeerClient, "_connection", Mock(side_effect=ConnectionRefusedError))
+    error = gossamer("members", "--http", f"{host}:8761").err
+    assert ("serves HTTP only to its own host" in error) == is_remote
+    assert ("start one" in error) != is_remote
+
+
+@pytest.mark.parametrize(("command", "meant"), [("kv set k v", "put"), ("stop", "leave")])
+def test_a_command_is_suggested_by_its_meaning(command, meant):
+    assert f"Did you mean {meant!r}?" in gossamer(*command.split()).err
+
+
+@pytest.mark.parametrize(
+    ("words", "said"), [("k=v", "are separate words"), ("k v --file -", "not both")]
+)
+def test_a_put_needs_one_value(words, said):
+    result = gossamer("kv", "put", *words.split())
+    assert (result.code, said in result.err) == (2, True)

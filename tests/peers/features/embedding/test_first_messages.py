@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+from functools import partial
 
 import pytest
 import trio
@@ -12,10 +13,14 @@ from virtual.whole_peers import open_town, until
 
 from gossamer import NoInstanceError, PeerConfig, WaitTimeout, run_in_thread
 from gossamer.balance import Balancer
-from gossamer.client import AsyncClient, Client, attach
+from gossamer.client import AsyncClient, Client, Unreachable, attach
 from gossamer.contrib.asgi import lifespan
+from gossamer.peers.api_client import ApiRequest, Failure
+from gossamer.peers.balancing.policies import solitude_in
+from gossamer.peers.inputs import read_server, routes
 from gossamer.peers.runtime import offline
 from gossamer.peers.sdk.client import _peer_connection
+from gossamer.peers.sdk.client._failover import PeerFailover
 from gossamer.peers.sdk.contrib.server_peer import ProcessPeers
 
 
@@ -77,6 +82,71 @@ def test_each_embedded_handle_without_seeds_says_so():
                 pass
 
 
+async def wait_async(http):
+    async with AsyncClient(http) as client:
+        await client.wait_for("orders", timeout=0.01)
+
+
+@pytest.mark.long
+@pytest.mark.sockets
+@pytest.mark.extras
+def test_each_wait_at_another_process_says_that_its_peer_is_alone(monkeypatch):
+    monkeypatch.setattr("gossamer.peers.sdk.client._attached_services._HINT_TIMEOUT", 30)
+    http = free_address()
+    with (
+        run_in_thread(PeerConfig(name="p1", bind="127.0.0.1:0", http=http)) as peer,
+        attach(http) as attached,
+        Client(http) as client,
+    ):
+        waits = [partial(each.wait_for, "orders", timeout=0.01) for each in (attached, client)]
+        waits.append(partial(trio.run, wait_async, http))
+        for wait in waits:
+            with pytest.raises(WaitTimeout, match=r"the peer p1 has no seeds, .* --join; otherw"):
+                wait()
+        with run_in_thread(PeerConfig(bind="127.0.0.1:0", join=[peer.address])):
+            eventually(lambda: len(peer.members()) == 2, 30)
+            for wait in waits:
+                with pytest.raises(WaitTimeout, match="s: wait longer"):
+                    wait()
+
+
+async def test_only_a_peer_without_seeds_and_members_is_called_alone(autojump_clock):
+    async with open_town() as town:
+        seed, other = await town.start(1), await town.start(2, join=["10.0.0.9"])
+        assert solitude_in(other.info()) is None
+        assert "has no seeds" in solitude_in(seed.info())
+        await town.start(3, join=["10.0.0.1"])
+        await until(lambda: len(seed.members()) == 2, 30)
+        assert solitude_in(seed.info()) is None
+
+
+@pytest.mark.parametrize(
+    ("addresses", "remedy"),
+    [
+        (["127.0.0.1:8761"], "start one, or"),
+        (["127.0.0.1:8761", "10.0.0.7:8761"], "start one, or"),
+        (["127.0.0.1:8761", "10.0.0.7:7940"], "7940 is usually a gossip port"),
+        (["10.0.0.7:8761"], "serves HTTP only to its own host"),
+    ],
+)
+def test_clients_explain_an_address_at_which_no_peer_responds(addresses, remedy):
+    attempt = PeerFailover(addresses).attempt(ApiRequest(routes.INFO, read=repr))
+    next(attempt)
+    for _ in addresses[1:]:
+        attempt.send(Failure("connection refused", was_sent=False))
+    with pytest.raises(Unreachable, match=remedy):
+        attempt.send(Failure("connection refused", was_sent=False))
+
+
+@pytest.mark.long
+@pytest.mark.sockets
+def test_an_attached_program_gets_the_same_remedy(monkeypatch):
+    http = free_address()
+    monkeypatch.setattr("gossamer.peers.api_client._errors.GOSSIP_PORTS", [read_server(http).port])
+    with attach(http, first_wait=0.1) as attached, pytest.raises(Unreachable, match="gossip port"):
+        attached.info()
+
+
 def error_of(peer, service="orders"):
     with pytest.raises(NoInstanceError) as error:
         peer.choose(service)
@@ -90,7 +160,7 @@ def error_of(peer, service="orders"):
         ({"join": ["10.0.0.1:7940"]}, "this peer has met no other: if its mesh runs"),
         (
             {"join": PeerConfig.local().join, "bind": "127.0.0.1:7940", "ip": "127.0.0.1"},
-            "this peer has met no other, and PeerConfig.local() looks only on this machine",
+            "this peer has met no other, and PeerConfig.local() looks only on loopback",
         ),
     ],
 )
@@ -147,6 +217,7 @@ async def test_an_error_counts_the_statuses_of_the_instances_that_fit(autojump_c
         ("10.0.0.1", "web helpers listen from 7941"),
         ("10.0.0.1", "; check that a peer runs there, or add"),
         ("10.0.0.1:7950", "check that a peer runs at the seed's port"),
+        ("10.0.0.1:8761", "8761 is usually a peer's HTTP port: give its gossip port"),
         ("10.0.0.9:7941", "open port 7941 for TCP and UDP"),
     ],
 )

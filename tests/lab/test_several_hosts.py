@@ -45,7 +45,7 @@ PLAIN_APP = "import os\nfrom fastapi import FastAPI\napp = FastAPI()\n"
 def manual_app(seeds):
     """Return the manual's application, with the settings of "Several hosts" for these seeds."""
     blocks = code_blocks(manual_page("python.md"), "python")
-    config = next(block for block in blocks if "10.0.0.7:7941" in block)
+    config = next(block for block in blocks if "10.0.0.7:7940" in block)
     config = re.sub(r"\[.*\]", json.dumps(seeds), config)
     return config + blocks[0].replace("PeerConfig.local()", "config")
 

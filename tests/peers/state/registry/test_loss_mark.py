@@ -26,12 +26,12 @@ class Peer:
     A letter is a member, in upper case a job. Digits are the workers of one web server.
     """
 
-    def __init__(self, members, story=""):
+    def __init__(self, members, story="", has_instances=lambda name: len(name) <= 2):
         self.core = core = ScriptedCore()
         self.shortfall, self.vacant_hosts, self.has_half = 0, (), False
         core.warn_newcomers = self._warn_newcomers
         settled = SettledDeaths(core, is_alive_at=self._is_alive_at, is_reporter=lambda: False)
-        self.mark = LossMark(core, SeatReader(core, settled, lambda name: len(name) <= 2))
+        self.mark = LossMark(core, SeatReader(core, settled, has_instances))
         self._settled = settled
         for letter in members:
             self.live(letter)
@@ -154,12 +154,16 @@ def _name(letter):
         ("ab123", "die:a12", 0),
         ("ab123", "suspect:23 die:a1", 2),
         ("ab123", "die:1 wait:20 suspect:23 die:a", 0),
+        ("a123", "die:1 wait:20 suspect:23 die:a", 0),
+        ("a123", "crash:1 suspect:23 die:a", 0),
+        ("a123", "leave:1 suspect:23 die:a", 0),
         ("ab12", "die:1 wait:20 leave:2 die:a", 0),
         # Deaths add up for 15 minutes.
         ("abcdefg", "die:ab wait:899 die:c", 3),
         ("abcdefg", "die:ab wait:901 die:c", 0),
         ("abcdefg", "die:a wait:800 die:b wait:200 die:cd", 3),
         ("abcdefghij", "die:a leave:bcd wait:901 die:efg", 3),
+        ("abcdefg", "die:ab live:x wait:20 die:x wait:890 die:cd", 3),
         ("abcdefg", "die:abc wait:901 die:d", 4),
         ("abc", "die:a wait:3600 die:b wait:3600 die:c", 1),
         # New members replace missing ones.
@@ -173,6 +177,7 @@ def _name(letter):
         ("abc", "die:a live:x wait:20 leave:x wait:20 die:b", 0),
         ("abc", "silence:2 live:xy silence:5 die:ab", 0),
         ("ab", "live:x wait:2 silence:5 die:ab", 2),
+        ("abc", "silence:5 live:x silence:30 die:abc", 3),
         ("abc", "live:x wait:2 die:abx", 3),
         ("", "live:ab silence:1 live:c silence:5 die:ab", 2),
         ("a", "silence:2 live:x silence:5 die:a", 0),
@@ -259,7 +264,42 @@ def test_a_replacement_that_joins_before_the_deaths_counts_itself_as_new():
 def test_a_peer_whose_clock_is_ahead_does_not_count_itself_as_new():
     peer = Peer("abc")
     peer.core.own_update = about("me", epoch=ms(3600)).encode()
-    assert peer.play("die:ab").shortfall == 2
+    assert peer.play("silence:5 die:ab").shortfall == 2
+
+
+@pytest.mark.parametrize(
+    ("name", "has_instances", "shortfall"),
+    [("a-0123abcd", False, 0), ("a-0123abcd", True, 1), ("a", False, 1)],
+)
+def test_a_job_has_both_a_generated_name_and_no_instances(name, has_instances, shortfall):
+    peer = Peer("", has_instances=lambda _name: has_instances)
+    peer.live("a", name)
+    peer.die(name)
+    assert peer.play("wait:5").shortfall == shortfall
+
+
+def test_a_job_counts_itself_as_new_only_after_a_minute(witness):
+    peer = newcomer(witness, "live:xy")
+    peer.core.name = "job-0123abcd"
+    peer.core.own_update = about(peer.core.name, epoch=ms(peer.core.now)).encode()
+    peer.core.address = "10.0.0.101", 7940
+    assert peer.play("wait:55").shortfall == 1
+    assert peer.play("wait:10").shortfall == 0
+
+
+def test_a_worker_does_not_miss_its_own_server():
+    peer = Peer("1")
+    peer.core.server = 1
+    assert peer.play("die:1").shortfall == 0
+
+
+def test_members_that_come_and_go_cause_no_review_and_leave_nothing_behind():
+    peer = Peer("abc")
+    for number in range(100):
+        peer.live("x", f"x{number}")
+        assert peer.mark.deadline == inf
+        peer.silence(10)
+    assert len(peer.mark._seats._listed_at) <= 4
 
 
 def test_members_from_the_disk_are_no_company_and_publish_nothing(witness):
@@ -287,6 +327,14 @@ def test_a_peer_that_saw_no_death_is_marked_by_the_census_of_a_live_member(witne
     assert newcomer(witness).shortfall == 3
     assert newcomer(witness, "leave:w").shortfall == 0
     assert newcomer(witness, "close:0").shortfall == 0
+    assert newcomer(witness, "close:0 close:60").shortfall == 0
+
+
+def test_a_census_that_arrives_before_its_writer_counts_once_that_is_listed(witness):
+    peer = Peer("abc", "dead:abc")
+    peer.read("w", witness.record())
+    assert peer.shortfall == 0
+    assert peer.play("live:w").shortfall == 3
 
 
 def test_a_census_supersedes_the_shortfall_of_a_greeting(witness):
@@ -314,6 +362,11 @@ def test_peers_write_in_the_order_of_their_names():
     value = peer.play("wait:1").record()
     peer.read("a", value)
     assert (peer.shortfall, peer.record()) == (3, None)
+
+
+def test_a_peer_waits_only_for_live_members_with_earlier_names():
+    assert Peer("abcwxyz", "die:abc wait:1").record() is not None
+    assert Peer("abcdefghij", "die:ghij leave:abcde wait:1").record() is not None
 
 
 def test_of_two_writers_the_one_with_the_earlier_name_goes_on(witness):

@@ -26,7 +26,7 @@ from functools import partial
 from pathlib import Path
 
 from real.processes import Peers, eventually
-from vendors.gateway_programs import Kind, Load, Site, find_program
+from vendors.gateway_programs import PROGRAMS, Kind, Load, Site, find_program
 
 from benchmarks.support.options import argument_parser
 from benchmarks.support.report import quantile
@@ -127,15 +127,13 @@ def kill(kind: Kind, site: Site, load: Load, address: str) -> Mapping[str, float
 
 
 def main() -> None:
-    """Measure all gateways, and print a table for docs/guides/integrate/gateways.md."""
+    """Measure all gateways, and print a table."""
     parser = argument_parser(__doc__)
     parser.add_argument("--trials", type=int, default=10, help="deaths for each gateway")
     trials = parser.parse_args().trials
     for kind in KINDS:
         if find_program(kind) is None:
-            sys.exit(
-                f"{kind} needs a program that is missing; see docs/guides/integrate/gateways.md"
-            )
+            sys.exit(f"{kind} needs the program {PROGRAMS[kind]}, which is missing")
     logging.disable()  # the owner's peer runs in this process
     found: dict[str, list[float]] = {}
     seen = defaultdict[str, list[float]](list)

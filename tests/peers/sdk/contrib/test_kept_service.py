@@ -39,6 +39,15 @@ def test_a_loaded_server_without_a_worker_is_marked(loads, judgements_while_aliv
     reconciler.set_mark.assert_called_with(None if loads == "never" else NO_WORKER)
 
 
+def test_a_keeper_that_may_not_mark_sets_no_mark(monkeypatch):
+    monkeypatch.setattr(kept_service, "Reconciler", Mock())
+    service = KeptService(Worker(Mock(), Mock(is_loaded=True, has_check=False)))
+    service.workers = ()
+    for now, may_mark, mark in ((0, True, None), (2, True, NO_WORKER), (3, False, None)):
+        service.judge(now, may_mark=may_mark)
+        service.reconciler.set_mark.assert_called_with(mark)
+
+
 def attaching_server(monkeypatch, count):
     """Return a service whose workers have neither loaded nor attached, and its phase function."""
     monkeypatch.setattr(kept_service, "Reconciler", Mock())
@@ -63,6 +72,22 @@ def test_a_server_is_ready_when_one_worker_has_loaded_and_all_have_attached(monk
             assert (phase() is Phase.LOADED) == is_ready, order
         service.add(Worker(Mock(), service.hello))
         assert phase() is Phase.LOADED, "a replaced worker does not start the server again"
+
+
+def test_a_server_offers_no_records_to_its_predecessor_before_it_has_loaded(monkeypatch):
+    service, _ = attaching_server(monkeypatch, 1)
+    service.reconciler.decisions = Decisions()
+    assert service.records() is None
+    service._handle(service.workers[0], "loaded", None)
+    assert len(service.records()) == 1
+
+
+def test_a_further_worker_of_uvicorn_is_no_reload(monkeypatch):
+    service, _ = attaching_server(monkeypatch, 2)
+    master = service.hello.master
+    master.generation, master.workers, master.reloads = None, 2, False
+    service.add(Worker(Mock(), service.hello))
+    assert service.reconciler.update.call_args.kwargs["is_reload"] is False
 
 
 def test_a_worker_that_never_attaches_delays_its_server_for_a_limited_time(monkeypatch):

@@ -1,9 +1,11 @@
 """The pure rules for the results of a TTL check at several peers."""
 
+from dataclasses import replace
 from math import inf
 
 import pytest
 from virtual.registry_bench import record
+from virtual.scripted_core import ms, stamp
 
 from gossamer.peers.model import CheckState
 from gossamer.peers.state.records import TtlResult
@@ -12,6 +14,7 @@ from gossamer.peers.state.registry.entries import (
     Heard,
     Owner,
     OwnerStatus,
+    all_heard,
     next_result,
     valid_until,
     with_heard,
@@ -27,6 +30,20 @@ OLDER = Owner("b", 1, shares_results=False)
 
 def result(status, since_ms, *, is_valid=True, ttl=TTL):
     return TtlResult("ttl", status, since_ms, "", is_valid, ttl * 1000)
+
+
+def merged(shown, spare, *, owner=None, at=LIVE):
+    """Return what readers make of the record of `a`, beside that of the spare `b`."""
+    entry = Entry()
+    entry.admit("a", shown, "me", 9)
+    entry.admit("b", spare, "me", 9)
+    return with_heard(shown, shown.report, entry, "a", {"a": owner or Owner("a", 1), "b": at})
+
+
+def holding(peer, heard, at=0, **values):
+    """Return a record with one passing check, and a result of this peer."""
+    values = {"checks": [CheckState("ttl", "passing")], **values}
+    return record(at, heard_by=peer, heard=[heard], **values)
 
 
 @pytest.mark.parametrize(
@@ -58,6 +75,7 @@ def test_the_time_that_a_passing_result_gets(owner, theirs, after_report, after_
         (GONE, result("passing", 3), -inf),
         (RESTARTING, result("passing", 5), GONE_AT + 30),
         (FROM_DISK, result("passing", 5), -inf),
+        (replace(GONE, is_remembered=True), result("passing", 5), -inf),
     ],
 )
 def test_how_long_another_result_keeps_a_check_alive(owner, theirs, expected):
@@ -80,9 +98,60 @@ def test_how_long_another_result_keeps_a_check_alive(owner, theirs, expected):
     ],
 )
 def test_readers_show_the_latest_valid_result_of_a_live_peer(spare, theirs, heard_by, is_down):
-    checks, entry = [CheckState("ttl", "passing")], Entry()
-    shown = record(1, checks=checks, heard_by="a", heard=[result("passing", 5)])
-    entry.admit("a", shown, "me", 9)
-    entry.admit("b", record(checks=checks, heard_by=heard_by, heard=[theirs]), "me", 9)
-    merged = with_heard(shown, shown.report, entry, "a", {"a": Owner("a", 1), "b": spare})
-    assert (merged and merged.status) == ("DOWN" if is_down else None)
+    outcome = merged(holding("a", result("passing", 5), 1), holding(heard_by, theirs), at=spare)
+    assert (outcome and outcome.status) == ("DOWN" if is_down else None)
+
+
+@pytest.mark.parametrize(
+    ("address", "port", "is_on_this_host", "counts"),
+    [
+        ("10.9.0.1", 80, False, True),
+        ("10.9.0.1", 81, False, False),
+        ("127.0.0.1", 80, False, False),
+        ("127.0.0.1", 80, True, True),
+    ],
+)
+def test_only_results_of_the_same_program_count(address, port, is_on_this_host, counts):
+    shown = holding("a", result("passing", 5), 1, address=address)
+    spare = holding("b", result("critical", 7), address=address, port=port)
+    at = Owner("b", 1, hosts=("127.0.0.2",), is_on_this_host=is_on_this_host)
+    assert (merged(shown, spare, at=at) is not None) == counts
+
+
+def test_a_result_does_not_count_for_a_probe_with_its_name():
+    probed = record(1, checks=[CheckState("ttl", "passing")])
+    assert merged(probed, holding("b", result("critical", 7))) is None
+
+
+def test_a_service_that_is_out_of_service_keeps_its_own_output():
+    shown = holding("a", result("passing", 5), 1, status="OUT_OF_SERVICE", output="moving")
+    report = merged(shown, holding("b", result("critical", 7))).report
+    assert (report.status, report.output) == ("OUT_OF_SERVICE", "moving")
+
+
+def test_a_merged_status_has_the_stamp_of_its_report():
+    shown = holding("a", result("passing", ms(1)), 1)
+    assert merged(shown, holding("b", result("critical", ms(7)))).report.stamp == stamp(7)
+
+
+@pytest.mark.parametrize(
+    ("output", "since", "is_up"),
+    [("disk full", 5, True), ("disk full", 9, False), ("no report for 10 s", 9, True)],
+)
+def test_the_checks_of_an_older_owner_count_as_its_results(output, since, is_up):
+    shown = record(1, status="DOWN", checks=[CheckState("ttl", "critical", output, since)])
+    spare = holding("b", result("passing", 7000))
+    outcome = merged(shown, spare, owner=Owner("a", 1, shares_results=False))
+    assert (outcome and outcome.status) == ("UP" if is_up else None)
+
+
+def test_an_expiry_at_an_older_owner_is_no_result():
+    expired = record(1, checks=[CheckState("ttl", "critical", "no report for 10 s", 9)])
+    records = {"a": expired, "b": holding("b", result("passing", 7000))}
+    heard = all_heard(records, {"a": Owner("a", 1, shares_results=False), "b": LIVE})
+    assert [(each.owner.name, each.is_live) for each in heard] == [("a", False), ("b", True)]
+
+
+def test_a_long_lease_keeps_no_result_beyond_the_grace_and_one_ttl():
+    heard = Heard(RESTARTING, record(source="http", ttl=3600), result("passing", 5))
+    assert valid_until(heard, result("passing", 5), TTL) == GONE_AT + 30 + TTL

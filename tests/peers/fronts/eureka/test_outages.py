@@ -184,6 +184,16 @@ async def test_the_log_names_the_restored_drains(peer, autojump_clock, caplog):
     assert "meanwhile, and the overrides of orders/2, orders/4\n" in caplog.text
 
 
+async def test_the_log_counts_the_drains_that_it_cannot_name(
+    peer, autojump_clock, caplog, monkeypatch
+):
+    monkeypatch.setattr(_outages, "_NAMED", 2)
+    async with serving(peer) as connect:
+        await drain_and_expire(peer, connect)
+        await fetch(connect())
+    assert "the overrides of orders/1, orders/2, 4 more\n" in caplog.text
+
+
 async def test_what_was_deregistered_or_replaced_never_returns(town, autojump_clock):
     first, second = await town.start_many(2)
     async with serving(first, second) as connect:

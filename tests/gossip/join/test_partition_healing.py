@@ -117,3 +117,11 @@ def test_long_dead_members_do_not_delay_healing() -> None:
             mesh.run_for(120.0)
         mesh.run_until(mesh.complete, 3.0)
         mesh.run_for(10.0)
+
+
+@pytest.mark.parametrize(("seconds", "reviews"), [(3.0, False), (6.0, True)])
+def test_only_a_long_pause_makes_a_peer_review_the_exits(seconds: float, reviews: bool) -> None:
+    bench = Bench()
+    bench.meet("a", "b")
+    bench.core.tick(bench.now + seconds)
+    assert bench.inside.healing._reviews_exits == reviews

@@ -39,6 +39,18 @@ class Local(Stage):
         return [(update.epoch - EPOCH, update.incarnation) for update in updates]
 
 
+def test_an_accusation_of_this_process_is_noted_even_if_it_is_outdated():
+    for status, changes, is_noted in [
+        (SUSPECT, {}, True),
+        (DEAD, {"incarnation": 4}, True),
+        (ALIVE, {}, False),
+        (DEAD, {"epoch": EPOCH - 1, "nonce": 1}, False),
+    ]:
+        peer = Local()
+        peer.hear(status, **changes)
+        assert (peer.context.health.accused_at == peer.now) == is_noted, (status, changes)
+
+
 def test_each_update_about_this_peer_gets_the_cheapest_answer_that_outranks_it():
     for status, changes, announced in [
         (ALIVE, {}, []),

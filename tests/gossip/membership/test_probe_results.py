@@ -120,6 +120,15 @@ def test_only_regular_probes_report_how_they_reached_a_member(in_turn, outcome, 
     assert judge.target.status is Status.ALIVE
 
 
+@pytest.mark.parametrize(("by_stream", "health"), [(True, 1), (False, 2)])
+def test_an_answer_by_stream_restores_local_health_and_overhearing_does_not(by_stream, health):
+    judge = Judge()
+    judge.context.health.score = 2
+    judge.target.heard = judge.now
+    judge.conclude(by_stream=by_stream)
+    assert judge.health == health
+
+
 def test_a_member_that_was_overheard_has_as_good_as_answered():
     judge = Judge()
     judge.isolate()

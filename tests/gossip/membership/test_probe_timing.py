@@ -103,6 +103,18 @@ def test_poor_health_and_a_long_path_extend_both_steps(health, round_trip, timeo
 
 
 @pytest.mark.parametrize(
+    ("lag", "stop_guard", "left"), [(0.02, True, 0.48), (0.4, True, 0.5), (0.4, False, 0.1)]
+)
+def test_relays_get_their_whole_time_after_a_lag(lag, stop_guard, left):
+    peer = Probing(stop_guard=stop_guard)
+    probe = peer.probe("t")
+    peer.now += 0.5 + lag
+    peer.context.timers.run(peer.now)
+    assert list(peer.requests(probe).values()) == [pytest.approx(1000 * left, abs=1)] * 3
+    assert probe.ends_at == pytest.approx(peer.now + left)
+
+
+@pytest.mark.parametrize(
     ("to_target", "to_relay", "asked_at", "lasts", "budget"),
     [
         (0.01, 0.8, 0.5, 2.5, 1250),  # to the relay and onward, each 1 s with the margin

@@ -341,6 +341,16 @@ async def test_a_move_from_an_owner_of_0_20_ends_no_other_ttl(autojump_clock, tm
 
 
 @USES_GIT
+async def test_deregister_after_at_a_former_peer_of_0_20_does_not_end_it(autojump_clock, tmp_path):
+    async with open_site(tmp_path, (1,), MOVING) as site:
+        await site.register((1, 2), EXPIRING)
+        async with site.staying("UP"):
+            site.reports_to = 2
+            await trio.sleep(3 * (TTL + EXPIRING["deregister_after"]))
+        assert site.status(1) == "UP"
+
+
+@USES_GIT
 async def test_a_consul_client_registers_again_to_leave_an_owner_of_0_19(autojump_clock, tmp_path):
     async with open_site(tmp_path, (1,)) as site, site.consul(2) as spare:
         await spare.register(**CONSUL)

@@ -369,7 +369,7 @@ _FOUND_MOST = 16
 # What the end of a reason means, by its code.
 _RECOVERED = {
     "loss": "this peer reaches most of the members that it lists as alive",
-    "isolated": "this peer reaches other members again",
+    "isolated": "this peer no longer considers itself isolated",  # also at the time limit
     "overloaded": "this peer responds in time again",
     "unverified": "no instance is unverified any more",
     "not-joined": "this peer has joined the mesh, and has read its data",

@@ -286,6 +286,24 @@ async def test_problems_that_suggest_two_commands_say_once_which_is_safe(autojum
         assert causes.count("Never forget members during a partition") == 1
 
 
+@pytest.mark.long
+async def test_a_peer_that_stays_cut_off_warns_once_and_reports_no_contact(autojump_clock):
+    async with open_town() as town:
+        first, mailer, *others = await town.start_many(5)
+        mailer.register("mail", port=25)
+        await trio.sleep(5)
+        mailer.abort()
+        await until(lambda: first.info().lost_services, 60)
+        for peer in others:
+            vanish(town.network, peer)
+        await until(lambda: first.info().members["dead"] == 4, 300)
+        causes = " ".join(problem["cause"] for problem in await problems(first))
+        assert first.info().compare_and_set
+        assert causes.count("If unsure") == causes.count("Never forget members") == 1
+        ends = [event.text for event in first.events() if event.change == "recovered"]
+        assert "this peer no longer considers itself isolated" in ends
+
+
 async def test_a_refusal_is_no_alarm_in_a_later_partition(autojump_clock):
     async with open_town() as town:
         peer, *others = await town.start_many(3)

@@ -47,9 +47,9 @@ def _watch(spec: Spec, role: Role) -> None:
             idle_at = time.monotonic()
         elif time.monotonic() - idle_at > _LIFESPAN_TIMEOUT:
             logger.warning(
-                "%s is not registered, because the server has not run its lifespan: if the"
-                " application is mounted, give the lifespan to the outermost one; otherwise use a"
-                " server that runs lifespans, such as uvicorn (Daphne runs none)",
+                "%s is not registered, because the server has not run its lifespan: pass it to the"
+                " application, as in FastAPI(lifespan=...), and of mounted ones to the outermost;"
+                " the server must run lifespans, which Daphne does not",
                 spec.service,
             )
             return

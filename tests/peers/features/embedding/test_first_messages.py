@@ -3,6 +3,7 @@
 import asyncio
 import random
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -16,11 +17,12 @@ from gossamer.balance import Balancer
 from gossamer.client import AsyncClient, Client, Unreachable, attach
 from gossamer.contrib.asgi import lifespan
 from gossamer.peers.api_client import ApiRequest, Failure
-from gossamer.peers.balancing.policies import solitude_in
+from gossamer.peers.balancing.policies import solitude_in, solitude_of
 from gossamer.peers.inputs import read_server, routes
 from gossamer.peers.runtime import offline
 from gossamer.peers.sdk.client import _peer_connection
 from gossamer.peers.sdk.client._failover import PeerFailover
+from gossamer.peers.sdk.contrib import unused_lifespans
 from gossamer.peers.sdk.contrib.server_peer import ProcessPeers
 
 
@@ -71,7 +73,7 @@ def test_a_wait_says_why_the_peer_has_not_joined():
 @pytest.mark.long
 @pytest.mark.sockets
 def test_each_embedded_handle_without_seeds_says_so():
-    expected = "this peer has no seeds, and has met no other: .* join=; otherwise"
+    expected = "this peer has no seeds, and has met no other: .* GOSSAMER_JOIN .* join=; otherwise"
     with run_in_thread(PeerConfig(bind="127.0.0.1:0")) as peer:
         for handle in (peer, ProcessPeers(peer).handle):
             with pytest.raises(WaitTimeout, match=expected):
@@ -183,6 +185,15 @@ async def test_a_server_has_met_nobody_until_it_meets_more_than_its_own_peers(au
         await other.leave()
         await until(lambda: all(len(peer.members()) == 2 for peer in server.peers), 120)
         assert all(error_of(peer).startswith("check the name") for peer in server.peers)
+
+
+async def test_a_new_worker_has_met_the_members_that_its_server_knows(autojump_clock):
+    async with open_server_town() as town:
+        await town.start(1)
+        server = await Server(town, 2, ["10.0.0.1:7940"], random.Random(1)).start(workers=1)
+        town.network.cut(["10.0.0.1"], ["10.0.0.2"])
+        await server.recycle()
+        assert solitude_of(server.workers[-1]) is None
 
 
 async def test_a_peer_has_met_another_even_after_it_has_forgotten_that_one(autojump_clock):
@@ -302,3 +313,11 @@ def test_each_handle_suggests_the_service_that_a_wait_has_misspelled(monkeypatch
                 for service, remedy in remedies.items():
                     with pytest.raises(WaitTimeout, match=remedy):
                         handle.wait_for(service, count=2, timeout=0.01)
+
+
+def test_a_lifespan_that_has_not_run_may_have_been_forgotten(monkeypatch, caplog):
+    monkeypatch.setattr(unused_lifespans, "_POLL_INTERVAL", 0)
+    monkeypatch.setattr(unused_lifespans, "_LIFESPAN_TIMEOUT", -1)
+    monkeypatch.setattr(unused_lifespans, "_is_serving", lambda *_: True)
+    unused_lifespans._watch(SimpleNamespace(service="forgotten"), None)
+    assert "pass it to the application, as in FastAPI(lifespan=...)" in caplog.text

@@ -122,6 +122,13 @@ def test_each_remedy_is_named_once_and_two_are_compared(answers, blockage, lost,
     assert output.count("never forget them during a partition") == (has_choice or bool(blockage))
 
 
+@pytest.mark.parametrize("status", ["dead", "left"])
+def test_a_lost_region_is_compared_only_with_forgetting_dead_members(answers, status):
+    lose(answers, status)
+    answers["/v1/info"] |= {"regions": [RegionInfo("us", status="lost").to_json()]}
+    assert ("if unsure" in gossamer("info").out) == (status == "dead")
+
+
 def test_a_refused_join_names_flags(answers):
     refusal = "give it an address with the setting bind or the setting advertise"
     answers["/v1/info"] = {**INFO, "refused": [refusal]}

@@ -3,7 +3,6 @@
 import json
 import os
 import signal
-import socket
 from urllib.request import urlopen
 
 import pytest
@@ -16,7 +15,6 @@ from real.processes import eventually
 from real.web_servers import servers_in
 
 from gossamer import PeerConfig, run_in_thread
-from gossamer.peers.sdk.contrib.child_processes import when_bound
 from gossamer.peers.system.local_ports import is_open
 
 pytestmark = [pytest.mark.extras, pytest.mark.processes, pytest.mark.long]
@@ -225,14 +223,3 @@ def test_a_child_that_serves_its_parents_socket_is_listed(shop, method):
 def test_workers_whose_main_module_imports_the_application_stay_listed(shop):
     shop.run("flask", "spawn", "launcher")
     assert shop.get("look_up") == 1
-
-
-@pytest.mark.sockets
-def test_bind_is_wrapped_only_until_the_last_port_is_bound():
-    original, ports, started = socket.socket.bind, [free_port(), free_port()], []
-    for port in ports:
-        when_bound(port, lambda port=port: started.append(port))
-    for port in (0, *ports):
-        assert socket.socket.bind is not original
-        socket.create_server(("127.0.0.1", port)).close()
-    assert (started, socket.socket.bind) == (ports, original)

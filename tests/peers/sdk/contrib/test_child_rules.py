@@ -1,0 +1,60 @@
+"""Which children repeat their parent; `test_child_processes.py` has real processes."""
+
+import multiprocessing
+import os
+import socket
+from types import SimpleNamespace
+
+import pytest
+from real.ports import free_port
+
+from gossamer.peers.sdk.contrib import child_processes, listeners
+from gossamer.peers.sdk.contrib.child_processes import repeats_parent, when_bound
+
+PARENT = SimpleNamespace(pid=7)
+
+
+@pytest.mark.parametrize(
+    ("parent", "caller", "facts", "repeats"),
+    [
+        (None, "__main__", "", False),
+        (None, "multiprocessing.spawn", "", True),
+        (None, "multiprocessing.forkserver", "", True),
+        (PARENT, "multiprocessing.spawn", "", False),  # its target runs, and may serve
+        (PARENT, "multiprocessing.queues", "", True),
+        (PARENT, "multiprocessing.connection", "", True),
+        (PARENT, "tasks", "forked", True),
+        (PARENT, "tasks", "parent listens", True),
+        (PARENT, "uvicorn.config", "server, parent listens", False),
+    ],
+)
+def test_a_child_that_repeats_its_parent(monkeypatch, parent, caller, facts, repeats):
+    def is_left_to(pid, port):
+        return "parent listens" in facts and (pid, port) == (PARENT.pid, 8000)
+
+    monkeypatch.setattr(multiprocessing, "parent_process", lambda: parent)
+    monkeypatch.setattr(child_processes, "callers", lambda: [(caller, None)])
+    monkeypatch.setattr(child_processes, "is_loading_server", lambda: "server" in facts)
+    monkeypatch.setattr(child_processes, "is_left_to", is_left_to)
+    assert repeats_parent(8000, has_forked_helper="forked" in facts) == repeats
+
+
+@pytest.mark.parametrize(
+    ("parents", "own", "is_left"), [([1], [2], True), ([1], [1], False), ([2], [], False)]
+)
+def test_a_port_is_left_to_a_parent_that_shares_no_socket_of_it(monkeypatch, parents, own, is_left):
+    sockets = [SimpleNamespace(inode=1, port=8000), SimpleNamespace(inode=2, port=9000)]
+    monkeypatch.setattr(listeners, "tcp_listeners", lambda: sockets)
+    monkeypatch.setattr(listeners, "socket_inodes", {0: parents, os.getpid(): own}.get)
+    assert listeners.is_left_to(0, 8000) == is_left
+
+
+@pytest.mark.sockets
+def test_bind_is_wrapped_only_until_the_last_port_is_bound():
+    original, ports, started = socket.socket.bind, [free_port(), free_port()], []
+    for port in ports:
+        when_bound(port, lambda port=port: started.append(port))
+    for port in (0, *ports):
+        assert socket.socket.bind is not original
+        socket.create_server(("127.0.0.1", port)).close()
+    assert (started, socket.socket.bind) == (ports, original)

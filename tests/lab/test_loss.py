@@ -49,4 +49,6 @@ def test_the_mark_ends_when_the_last_lost_host_is_replaced(lab):
     for number, host in enumerate(hosts[5:], 5):
         assert_stay_marked(peers, len(peers))
         peers.append(host.peer(f"p{number}", "--join", hosts[0].seed))
-    everywhere(peers, lambda peer: len(peer.members("alive")) == 5 and not peer.reasons(), 30)
+    everywhere(peers, lambda peer: len(peer.members("alive")) == 5, 30)
+    # Self-preservation still lists the instances of the lost hosts.
+    everywhere(peers, lambda peer: {*peer.reasons()} <= {"unverified"}, 30)

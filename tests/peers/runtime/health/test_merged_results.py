@@ -206,6 +206,24 @@ async def test_a_probe_ends_the_ttl_check_with_its_name(autojump_clock, tmp_path
             await trio.sleep(TTL)
 
 
+async def test_a_report_lets_a_new_probe_beside_it_count(autojump_clock, tmp_path):
+    other = {**LONG, "name": "db"}
+    async with open_site(tmp_path) as site:
+        await site.register((1,), LONG, other)
+        await site.register((2,), {**PROBED, "name": "ttl", "fall": 1}, other)
+        site.server.status = 500
+        await until(lambda: site.status() == "DOWN", PROBED["interval"] + 1, 0.1)
+
+
+async def test_a_report_counts_for_a_check_that_was_a_probe(autojump_clock, tmp_path):
+    async with open_site(tmp_path) as site:
+        await site.register((1,), {**PROBED, "name": "ttl"})
+        await until(lambda: site.status() == "UP", 10, 0.1)
+        await site.register((2,), LONG, reports=False)
+        site.report(2, "critical")
+        await until(lambda: site.status() == "DOWN", 1, 0.1)
+
+
 async def test_a_spare_whose_check_became_a_probe_keeps_nothing_alive(autojump_clock, tmp_path):
     async with open_site(tmp_path) as site:
         await site.register((1, 2), REPORTED)

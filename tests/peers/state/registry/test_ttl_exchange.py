@@ -165,11 +165,12 @@ def test_the_move_waits_three_ttls_while_a_third_peer_gets_reports(peer):
     assert owners == ["a", "a", "a", "me"]
 
 
-def test_an_owner_that_has_published_no_result_yet_is_not_idle(peer):
+def test_a_report_takes_the_instance_from_an_owner_whose_check_has_no_ttl(peer):
     announce(peer.core.members["a"], version="0.21.0")
+    peer.hears("b", EARLIER)
     peer.put("a", record(**checked(LATER)))
     peer.get_report()
-    assert peer.shown().owner == "a"
+    assert peer.shown().owner == "me"
 
 
 @pytest.mark.parametrize(("version", "owner"), [("0.20.0", "me"), ("0.19.0", "a")])

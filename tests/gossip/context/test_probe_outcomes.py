@@ -71,6 +71,17 @@ def test_time_ends_it_too_and_later_in_bad_health() -> None:
     assert patient.look(40.0)
 
 
+@pytest.mark.parametrize(("heard", "is_loss"), [(0.05, True), (1.0, False)])
+def test_bad_health_prolongs_a_loss_only_until_all_live_members_are_heard(heard, is_loss):
+    answers = _after("--")
+    answers._health.note(7)
+    answers._table.put(MemberUpdate("m0", 1, 0, Status.DEAD, ("10.0.0.1", 1), "", 1), 1.0)
+    answers._table.rows["m1"].heard = heard
+    assert not answers.look(4.9)
+    answers.look(5.1)
+    assert answers.is_loss == is_loss
+
+
 def test_a_member_counts_once_with_its_last_outcome() -> None:
     """A member that answers a later probe is no longer missing."""
     answers = _after("--")

@@ -7,6 +7,7 @@ from virtual.instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.gossip import encode
 from gossamer.peers.model import Registration
+from gossamer.peers.state.records import CENSUS
 
 
 class Clear:
@@ -168,7 +169,7 @@ def test_its_record_goes_when_the_mesh_is_whole_again() -> None:
     mesh.cut("ab", "cd")
     mesh.run(30.0)
     Clear().repeat(mesh["c"])
-    assert len(mesh["c"].gossip.parts["c"].records) == 1
+    assert len(mesh["c"].gossip.parts["c"].records.keys() - {CENSUS}) == 1
     mesh.cuts.clear()
     mesh.run(80.0)
     assert not mesh["c"].gossip.parts["c"].records
@@ -179,10 +180,11 @@ def test_a_service_that_reports_all_the_time_causes_little_gossip_in_a_partition
     mesh = start()
     mesh.cut("ab", "cd")
     mesh.run(30.0)
+    version = mesh["c"].gossip.parts["c"].version
     for _ in range(50):
         Report().repeat(mesh["c"])
         mesh.run(1.0)
-    assert mesh["c"].gossip.parts["c"].version == 2
+    assert mesh["c"].gossip.parts["c"].version == version + 2
 
 
 def test_deletions_of_missing_keys_push_out_no_other_deletion() -> None:

@@ -5,6 +5,7 @@ from virtual.instant_mesh import UNIX, InstantMesh
 
 from gossamer.gossip import Status
 from gossamer.peers.model import NotFound, RegistryConfig
+from gossamer.peers.state.records import CENSUS
 
 
 def test_any_peer_can_deregister_and_nothing_is_left_of_it(mesh: InstantMesh) -> None:
@@ -196,7 +197,7 @@ def test_an_override_for_an_owner_that_never_returns_is_dropped_after_two_days()
     assert mesh["a"].registry.statistics()["overrides_waiting"] == 1
     mesh.run(200.0)
     assert mesh["a"].registry.statistics()["overrides_waiting"] == 0
-    assert not mesh["a"].gossip.parts["a"].records
+    assert mesh["a"].gossip.parts["a"].records.keys() == {CENSUS}  # `a` is still alone
 
 
 @pytest.mark.long

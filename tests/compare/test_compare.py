@@ -47,7 +47,7 @@ _SITUATIONS = {
     ),
     "a one-way cut": (
         "c can only receive; c registers o1; a registers o2",
-        {"b": "o2", "c": "o1, o2"},
+        {"b": "o2", "c": "o1, o2, [loss]"},
     ),
     "stalls": ("a stalls for 1 s in every 2 s; 20 s pass", {"a": "[overloaded]", "b": ""}),
 }

@@ -23,7 +23,7 @@ from real.needed import outside_ci
 from virtual import promises
 from virtual.promises import ALL, LIMITS, LIVES
 
-from gossamer.gossip.membership import LocalMember
+from gossamer.gossip.membership import LocalMember, Overload
 from gossamer.gossip.membership._suspicions import Suspicions
 from gossamer.peers.runtime.storage import RegistryFile
 from gossamer.peers.state.disk import PartChange, WriteBatch
@@ -52,6 +52,7 @@ def test_no_order_of_events_breaks_a_promise(plan: Plan) -> None:
 def test_a_broken_rule_is_found_with_its_shortest_trace(monkeypatch: pytest.MonkeyPatch) -> None:
     """A peer that does not refute its death stays dead for the others."""
     monkeypatch.setattr(LocalMember, "on_update", lambda *_: None)
+    monkeypatch.setattr(Overload, "note", lambda *_: None)  # its announcement would refute too
     found = search(Plan(read_trace("register 0, freeze 0, wait"), peers=3))
     breach = found.breach
     assert found.depth == 1

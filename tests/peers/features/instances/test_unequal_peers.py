@@ -51,6 +51,15 @@ def test_a_copy_that_forgets_its_supplier_is_found_and_shrunk(monkeypatch, one_a
 
 
 @pytest.mark.long
+def test_a_queue_that_waits_for_a_dead_co_owner_loses_no_deregistration(one_attempt):
+    services = [f"s{number}" for number in range(6)]
+    steps = [_register(each, host, lifetime="permanent") for host in (2, 0) for each in services]
+    steps += [Step("", "end", 2, "vanishes"), Step("", "wait", 0, 25)]
+    steps += [Step(service, "deregister", 1) for service in services]
+    assert run(Plan(0, [{}, {"overrides": 2}, {}], steps)) is None
+
+
+@pytest.mark.long
 def test_a_queue_that_never_rests_is_found(monkeypatch, one_attempt):
     monkeypatch.setattr(RemoteOpQueue, "make_room", lambda *_: True)
     steps = [_register(service, 1, lifetime="ttl") for service in "ab"]

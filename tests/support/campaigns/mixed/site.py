@@ -28,6 +28,12 @@ _LIFETIMES = {"ttl": {"ttl": TTL}, "permanent": {"permanent": True}}
 _modified = count(1)
 
 
+def _named(service, field):
+    """Return the fields that name a service; a registration gives its namespace separately."""
+    namespace, _, name = service.rpartition("/")
+    return {field: name, "namespace": namespace} if namespace else {field: name}
+
+
 @dataclass
 class Host:
     """The place of one peer; `drawn` has its present settings."""
@@ -113,7 +119,9 @@ class MixedSite:
                 try:
                     await getattr(self, kind)(host, argument, service)
                 except host.model.GossamerError as error:
-                    if not service:
+                    # A service with an invalid name would test nothing.
+                    is_invalid = isinstance(error, host.model.BadInput) and error.field == "service"
+                    if not service or is_invalid:
                         raise
                     self.trace(self, f"refused: {error}")
         await trio.sleep(1)
@@ -214,7 +222,8 @@ class MixedSite:
 
     async def register(self, host, given, service):
         fields = self._fields(host, given, service)
-        host.peer.register_or_replace(host.model.Registration(service=service, **fields))
+        wanted = host.model.Registration(**_named(service, "service"), **fields)
+        host.peer.register_or_replace(wanted)
         self._beats_at[service], self._registered[service] = host, given
 
     async def file(self, host, given, service):
@@ -223,7 +232,8 @@ class MixedSite:
         if path.exists():
             path.unlink()
         else:
-            path.write_text(service_file({"name": service, **self._fields(host, given, service)}))
+            fields = _named(service, "name") | self._fields(host, given, service)
+            path.write_text(service_file(fields))
             os.utime(path, (0, next(_modified)))
 
     async def edit(self, host, change, service):

@@ -5,6 +5,8 @@ from typing import NamedTuple
 
 import trio
 
+from gossamer.peers.state.records import NO_PEER
+
 from .site import DRAIN_REASON, ID, TTL
 
 # In seconds, before each attempt. The last outlasts self-preservation.
@@ -55,9 +57,18 @@ async def _find_differences(site, *others):
         return Breach("the drains differ", "", drains)
     for service in site.plan.services:
         instances = [shown(peer, service) for peer in peers]
+        if _has_no_room(site, instances[0]):
+            del instances[len(site.peers) :]
         if what := _difference(instances) or _wrong_value(site, service, instances[0], drains[0]):
             return Breach(what, service, instances)
     return None
+
+
+def _has_no_room(site, instance):
+    """Whether a permanent instance is in no part because all peers are full; see limits.md."""
+    if instance is None or instance["owner"] != NO_PEER:
+        return False
+    return all(len(own := peer._registry._own) >= own._limit for peer in site.peers)
 
 
 def _difference(instances):

@@ -19,11 +19,11 @@ from .simulated.__main__ import make_plan, read_options
 from .simulated.run import run
 
 # Each is a little below the measured share, since any change of the protocol changes the sample.
-GROUPS = ("outdated", "at rest", "just renewed", "leased", "plain", "permanent")
+GROUPS = ("outdated", "at rest", "just renewed", "leased", "plain", "permanent", "marked")
 FLOORS = {
-    "without steps": (0.9, 0.95, 0.93, 0.2, 0.23, 0.65),
-    "in the window": (0, 0.2, 0, 0, 0.23, 0.6),
-    "after the window": (0.9, 0.85, 0.8, 0.12, 0.05, 0.65),
+    "without steps": (0.9, 0.95, 0.93, 0.3, 0.3, 0.75, 0.18),
+    "in the window": (0, 0.2, 0, 0, 0.23, 0.6, 0.25),
+    "after the window": (0.9, 0.85, 0.8, 0.15, 0.1, 0.75, 0.05),
 }
 SEEDS = (0, 2, 3)
 SAMPLES = 60
@@ -44,7 +44,8 @@ def omissions(history):
             if answer.topic != "instances" or not round_.start <= answer.start <= round_.end:
                 continue
             for subject in map(subjects.get, answer.shown):
-                yield subject.kind, number, answer, subject
+                # How many answers are marked depends on the peers, and not on the checker.
+                yield "marked" if answer.reasons else subject.kind, number, answer, subject
                 ages = (answer.start - at for at in renewals.get((answer.life, subject.name), ()))
                 if any(0 < age < subject.ttl / 2 for age in ages):
                     yield "just renewed", number, answer, subject

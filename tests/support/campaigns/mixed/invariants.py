@@ -58,7 +58,7 @@ async def _find_differences(site, *others):
     for service in site.plan.services:
         instances = [shown(peer, service) for peer in peers]
         if _has_no_room(site, instances[0]):
-            del instances[len(site.peers) :]
+            instances[len(site.peers) :] = filter(None, instances[len(site.peers) :])
         if any(_hides_a_copy(peer, service) for peer in peers):
             instances = [each and each | {"owner": None} for each in instances]
         if what := _difference(instances) or _wrong_value(site, service, instances[0], drains[0]):
@@ -74,9 +74,9 @@ def _has_no_room(site, instance):
 
 
 def _hides_a_copy(peer, service):
-    """Whether `owners_per_instance` hides a record that ties with the latest; see limits.md."""
+    """Whether `owners_per_instance` hides a copy of the latest record; see limits.md."""
     entry = peer._registry._view.entry((service, ID))
-    if entry is None or not entry.waiting:
+    if entry is None or not (entry.waiting and entry.has_permanent):
         return False
     return max(entry.waiting)[0] == max(record.stamp for record in entry.records.values())
 

@@ -11,9 +11,9 @@ from gossamer.simulations import Mesh
 pytestmark = pytest.mark.long
 
 
+@pytest.mark.parametrize("is_rejected", [False, True])
 @pytest.mark.parametrize(
-    ("size", "count", "is_rejected"),
-    [(size, 1, False) for size in range(2, 9)] + [(6, 2, False), (3, 1, True), (6, 1, True)],
+    ("size", "count"), [*((size, 1) for size in range(2, 9)), (4, 2), (6, 2), (8, 3)]
 )
 @pytest.mark.parametrize("seed", trial_seeds(20))
 def test_a_peer_that_can_only_receive_is_marked_for_as_long_as_that_lasts(

@@ -82,6 +82,29 @@ def test_bad_health_prolongs_a_loss_only_until_all_live_members_are_heard(heard,
     assert answers.is_loss == is_loss
 
 
+@pytest.mark.parametrize(
+    ("dead", "definite", "heard", "accused", "is_loss"),
+    [
+        (2, True, 19.0, 19.0, True),
+        (1, True, 19.0, 19.0, False),  # the firewall is that member's problem
+        (2, False, 19.0, 19.0, False),  # the census counts silent members
+        (2, True, 0.5, 19.0, False),  # their last datagrams were still under way
+        (2, True, 4.0, 4.0, False),  # they may have ended since
+    ],
+)
+def test_members_that_run_after_their_death_on_evidence_are_missing(
+    dead, definite, heard, accused, is_loss
+):
+    answers = _answers(3)
+    for number in range(dead):
+        address = ("10.0.0.1", number + 1)
+        update = MemberUpdate(f"m{number}", 1, 0, Status.DEAD, address, "", 1, definite=definite)
+        answers._table.put(update, 0.0).heard = heard
+    answers._health.accused_at = accused
+    assert answers.look(20.0) == is_loss
+    assert is_loss == (answers.is_loss and "firewall" in answers.reason.text)
+
+
 def test_a_member_counts_once_with_its_last_outcome() -> None:
     """A member that answers a later probe is no longer missing."""
     answers = _after("--")

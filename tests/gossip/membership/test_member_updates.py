@@ -171,10 +171,26 @@ def test_an_exchange_kills_only_a_suspect_and_only_on_evidence():
     for before, definite in product((ALIVE, SUSPECT), (False, True)):
         peer = Members()
         peer.hear("a", before)
+        peer.now += 0.5
         peer.exchange(about("a", DEAD, definite=definite))
         assert peer.status("a") is (DEAD if before is SUSPECT and definite else SUSPECT)
         if before is ALIVE:
             assert peer.rumors()[0].payload == about("a", SUSPECT, accuser="teller").encode()
+
+
+def test_old_evidence_in_two_exchanges_leaves_a_member_time_to_refute():
+    peer = Members()
+    for _ in range(2):
+        peer.exchange(about("a", DEAD, definite=True))
+        peer.now += 0.4
+    assert peer.status("a") is SUSPECT
+
+
+def test_evidence_in_an_exchange_counts_at_once_for_a_dead_member():
+    peer = Members()
+    peer.hear("a", DEAD)
+    peer.exchange(about("a", DEAD, definite=True))
+    assert peer.table.rows["a"].definite
 
 
 def test_many_accusations_in_one_exchange_are_deferred():

@@ -16,8 +16,8 @@ pytestmark = [*needs_namespaces(), pytest.mark.long]
 _HEALED = 12.0
 
 
-@pytest.mark.parametrize("size", [2, 4])
-def test_a_peer_that_can_only_receive_marks_its_responses(quick_lab, size):
+@pytest.mark.parametrize(("size", "refuse"), [(2, False), (4, False), (2, True)])
+def test_a_peer_that_can_only_receive_marks_its_responses(quick_lab, size, refuse):
     *others, mute = peers = quick_lab.mesh(size)
     others[0].register("orders", "old")
     eventually(lambda: mute.lookup("orders") == {"old"}, 30)
@@ -26,7 +26,7 @@ def test_a_peer_that_can_only_receive_marks_its_responses(quick_lab, size):
         _, found = mute.ask("GET", "/v1/services/orders")
         return found["degraded"] and not {"isolated", "loss"}.isdisjoint(mute.reasons())
 
-    with quick_lab.drop(mute.host):
+    with quick_lab.drop(mute.host, refuse=refuse):
         everywhere(others, lambda peer: peer.members()[mute.name] == "dead", 30)
         others[0].register("orders", "new")
         eventually(is_marked, 30)

@@ -48,11 +48,16 @@ def test_no_order_of_events_breaks_a_promise(plan: Plan) -> None:
     assert found.states > len(plan.events)
 
 
-@pytest.mark.long
-def test_a_broken_rule_is_found_with_its_shortest_trace(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A peer that does not refute its death stays dead for the others."""
+@pytest.fixture
+def _without_refutations(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(LocalMember, "on_update", lambda *_: None)
     monkeypatch.setattr(Overload, "note", lambda *_: None)  # its announcement would refute too
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("_without_refutations")
+def test_a_broken_rule_is_found_with_its_shortest_trace() -> None:
+    """A peer that does not refute its death stays dead for the others."""
     found = search(Plan(read_trace("register 0, freeze 0, wait"), peers=3))
     breach = found.breach
     assert found.depth == 1
@@ -71,11 +76,9 @@ def test_a_death_just_after_a_refutation_breaks_a_promise(monkeypatch: pytest.Mo
 
 @pytest.mark.long
 @outside_ci
-def test_a_random_trace_loses_the_events_that_do_not_matter(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+@pytest.mark.usefixtures("_without_refutations")
+def test_a_random_trace_loses_the_events_that_do_not_matter() -> None:
     """The same broken rule, among other events."""
-    monkeypatch.setattr(LocalMember, "on_update", lambda *_: None)
     breach = try_in_order(Plan(read_trace("register 1, freeze 0, put 2, wait, lease 1"), peers=3))
     assert isinstance(breach, Breach)
     assert ", ".join(map(str, breach.trace)) == "freeze 0, wait"

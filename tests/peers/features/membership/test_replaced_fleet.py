@@ -24,7 +24,8 @@ async def test_loss_ends_if_the_seed_name_leads_only_to_live_members(is_replaced
         for peer in peers[:3]:
             vanish(town.network, peer)
         await trio.sleep(800)
-        green = [*peers[3:], await town.start(6, join=["10.0.0.4"], profile="wan")]
+        # If all its seeds were alive, the timer of the main side would end the mark.
+        green = [*peers[3:], await town.start(6, join=["10.0.0.4", "10.0.0.2"], profile="wan")]
         await trio.sleep(90)
         assert all(map(is_loss, green))
         await trio.sleep(300)

@@ -236,7 +236,8 @@ class Exchange:
         if not self.finished:
             self.finished = self.failed = True
             self._unmade.clear()
-            self._endpoint.counters.add("exchanges_failed")
+            if self.purpose != "probe":  # no sync; those to dead members and seeds keep failing
+                self._endpoint.counters.add("exchanges_failed")
             self._closed(reason, now)
 
     def _refuse(self, refused: Refused, now: float) -> None:

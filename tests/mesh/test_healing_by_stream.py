@@ -169,3 +169,15 @@ def test_a_tcp_proxy_before_a_living_member_is_no_returning_seed():
     mesh.run_for(100)
     assert second not in [address for _, address in opened]
     assert not mesh.events(SeedReturned)
+
+
+def test_vain_streams_to_a_dead_member_do_not_count_as_failed_syncs():
+    mesh = Mesh(1, trace=False)
+    survivor, _, silent = mesh.settle(3)
+    silent.crash(host=True)
+    mesh.run_for(60)
+    before = survivor.gossip.statistics()["exchanges_failed"]
+    opened = record_streams(mesh, survivor, "probe")
+    mesh.run_for(60)
+    assert opened
+    assert survivor.gossip.statistics()["exchanges_failed"] == before

@@ -149,6 +149,20 @@ async def test_results_that_a_rollback_has_frozen_do_not_count(autojump_clock, t
         await until(lambda: site.status() == "DOWN", GRACE + TTL, 0.1)
 
 
+@USES_GIT
+async def test_an_upgrade_keeps_a_result_that_is_later_than_the_shared_ones(
+    autojump_clock, tmp_path
+):
+    async with open_site(tmp_path, earlier=(1,), release=MOVING) as site:
+        await site.register((1, 2), LONG)
+        for number, status in ((2, "critical"), (1, "passing")):
+            site.report(number, status)
+            await trio.sleep(3)
+        async with site.staying("UP"):
+            await site.restart(1)
+            await trio.sleep(10)
+
+
 async def test_a_restart_loses_no_result_to_members_from_the_disk(autojump_clock, tmp_path):
     """The `checks` of an older owner would count as a later result, and end that of peer 1."""
     async with open_site(tmp_path) as site:

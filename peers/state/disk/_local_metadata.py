@@ -1,7 +1,8 @@
 """The parts of the registry's file that belong to no member of the mesh.
 
     checks    the definitions of health checks for this peer's own instances; each is a document
-              that only the code for checks reads, and ends with its instance
+              that only the code for checks reads, and ends with its instance. Its epoch is 1 if
+              0.20.0 or earlier wrote it, see `own_records`
     mesh      the ids of the mesh whose records the file has; so the file leads back to its mesh
               even without the right `peer.json` beside it, as after a restore
     departed  the addresses of members that have died or left; a seed there belongs to that mesh.
@@ -17,6 +18,8 @@ members, and the others in the same batches as the peer's own records.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from math import inf
 
 from gossamer.gossip import Gossip, Member, Operation, OwnerState, format_address
@@ -25,11 +28,17 @@ from gossamer.peers.state.records import (
     INSTANCES,
     KEY_VALUES,
     NoopDecisions,
+    RecordRefused,
+    RecordUnknown,
+    decode_record,
+    encode_instance,
     family_of,
     instance_key_in,
+    instance_record_key,
     is_large_key,
     names_in,
     parse_key,
+    write_tail,
 )
 
 from ._content import StoredState
@@ -44,6 +53,7 @@ UNPLACED = "\nunplaced"
 NOOPS = "\nrepeats"
 UPTIME = "\nuptime"
 _DEPARTED_LIMIT = 256
+_CHECKS_EPOCH = 2
 
 
 class MeshMark:
@@ -87,6 +97,23 @@ def key_records(kept: StoredState, owners: Iterable[str]) -> dict[str, bytes]:
         for key, value in kept.parts[owner].records.items()
         if family_of(key) in KEY_VALUES
     }
+
+
+def own_records(kept: StoredState, name: str) -> dict[str, bytes]:
+    """Return a peer's own records, without shared TTL results that a rollback has frozen."""
+    records = dict(kept.parts[name].records) if name in kept.parts else {}
+    checks = kept.parts.get(CHECKS)
+    if checks is None or checks.epoch >= _CHECKS_EPOCH:
+        return records
+    for key in sorted(checks.records.keys() & records.keys()):
+        with suppress(RecordRefused, RecordUnknown):
+            subject, record = parse_key(key, records[key]), decode_record(records[key])
+            if record.heard_at(name):
+                tail = write_tail(record.tail, heard_by="", heard=())
+                value = encode_instance(subject, replace(record, tail=tail))
+                del records[key]  # it may no longer be large
+                records[instance_record_key(subject, value)] = value
+    return records
 
 
 def unplaced_age(kept: StoredState, age: float) -> float:
@@ -166,7 +193,7 @@ class Definitions:
         """
         self._gossip = gossip
         self._note = note
-        self.part = OwnerState(CHECKS, 1)
+        self.part = OwnerState(CHECKS, _CHECKS_EPOCH)
         """The part as it is written."""
         self.returned: Callable[[], object] = lambda: None
         """Called when more definitions were restored."""
@@ -187,7 +214,7 @@ class Definitions:
     def restore(self, kept: StoredState) -> None:
         """Restore the definitions of instances whose records are the same as in `kept`."""
         if CHECKS in kept.parts:
-            own, former = self._own, kept.parts[self._gossip.name].records
+            own, former = self._own, own_records(kept, self._gossip.name)
             found = kept.parts[CHECKS].records
             self._change([(key, found[key]) for key in found if own.get(key) == former.get(key, 0)])
             self.returned()

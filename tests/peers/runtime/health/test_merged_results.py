@@ -163,6 +163,31 @@ async def test_an_upgrade_keeps_a_result_that_is_later_than_the_shared_ones(
             await trio.sleep(10)
 
 
+@USES_GIT
+@pytest.mark.parametrize("number", [1, 2], ids=["reported to 1", "reported to 2"])
+@pytest.mark.parametrize("rolled_back", [(1,), (2,), (1, 2)], ids=str)
+@pytest.mark.parametrize(
+    ("frozen", "latest", "shown"), [("passing", "critical", "DOWN"), ("critical", "passing", "UP")]
+)
+async def test_frozen_results_do_not_return_with_the_next_upgrade(
+    autojump_clock, tmp_path, frozen, latest, shown, rolled_back, number
+):
+    async with open_site(tmp_path) as site:
+        await site.register((1, 2), LONG)
+        for each in (1, 2):
+            site.report(each, frozen)
+            await trio.sleep(1)
+        for each in rolled_back:
+            await site.restart(each, MOVING)
+            await trio.sleep(3)
+        site.report(number, latest)
+        await trio.sleep(30)  # until each disk has the other peer's records
+        async with site.staying(shown):
+            for each in rolled_back:
+                await site.restart(each)
+                await trio.sleep(10)
+
+
 async def test_a_restart_loses_no_result_to_members_from_the_disk(autojump_clock, tmp_path):
     """The `checks` of an older owner would count as a later result, and end that of peer 1."""
     async with open_site(tmp_path) as site:

@@ -10,7 +10,8 @@ Such a child runs the application's `register` once more in these ways:
 | is not forked, and a task imports the application   | the parent's socket at the port         |
 
 It may still be the server, as with `Process(target=app.run)`. Nothing tells that before it binds
-the port, so its helper starts only then. A worker that a known server loads is not such a child.
+the port or listens on it, so its helper starts only then. Behind a proxy it binds another port, so
+outside of pools any fixed TCP port counts. A worker that a known server loads is not such a child.
 If it binds in another way, as gevent does, the parent's helper lists it (`who_listens`).
 """
 
@@ -24,9 +25,12 @@ from .masters import callers, is_loading_server
 
 _START_METHODS = {"multiprocessing.forkserver", "multiprocessing.spawn"}
 _UNPICKLERS = {"multiprocessing.connection", "multiprocessing.queues"}
+_POOLS = {"concurrent.futures.process", "multiprocessing.pool"}
 
 # By port.
 _starts: dict[object, list[Callable[[], None]]] = {}
+# By name: a method of sockets, and its wrapper.
+_wrapped: dict[str, tuple[object, object]] = {}
 
 
 def repeats_parent(port: object, *, has_forked_helper: bool) -> bool:
@@ -42,24 +46,42 @@ def repeats_parent(port: object, *, has_forked_helper: bool) -> bool:
 
 
 def when_bound(port: object, start: Callable[[], None]) -> None:
-    """Call `start` in the thread that first binds a port, in this process and in its forks."""
+    """Call `start` in the thread that first serves a port, in this process and in its forks."""
     if not _starts:
-        _watch_binds()
+        _watch("bind")
+        _watch("listen")
     _starts.setdefault(port, []).append(start)
 
 
 # A thread that polls would not survive the fork server's forks, and could set no signal handler.
-def _watch_binds() -> None:
-    bind = socket.socket.bind
+def _watch(name: str) -> None:
+    method = getattr(socket.socket, name)
 
-    def bind_and_start(self: socket.socket, address: Any, /) -> None:
-        bind(self, address)
+    def call_and_start(self: socket.socket, /, *args: Any) -> None:
+        method(self, *args)
         if self.family not in (socket.AF_INET, socket.AF_INET6):
             return
-        starts = _starts.pop(address[1], ())
-        if not _starts and socket.socket.bind is bind_and_start:
-            socket.socket.bind = bind  # type: ignore[method-assign]
+        port = args[0][1] if name == "bind" else self.getsockname()[1]
+        is_fixed = name == "bind" and port != 0 and self.type == socket.SOCK_STREAM
+        is_proxied = is_fixed and port not in _starts and _runs_own_target()
+        ports = list(_starts) if is_proxied else [port]
+        starts = [start for each in ports for start in _starts.pop(each, ())]
+        if not _starts:
+            _unwatch()
         for start in starts:
             start()
 
-    socket.socket.bind = bind_and_start  # type: ignore[assignment]
+    _wrapped[name] = method, call_and_start
+    setattr(socket.socket, name, call_and_start)
+
+
+def _unwatch() -> None:
+    for name, (method, wrapper) in _wrapped.items():
+        if getattr(socket.socket, name) is wrapper:
+            setattr(socket.socket, name, method)
+
+
+def _runs_own_target() -> bool:
+    """Return whether this thread runs the target of a `Process`, which is no pool's worker."""
+    modules = {module for module, _ in callers()}
+    return "multiprocessing.process" in modules and modules.isdisjoint(_POOLS)

@@ -58,3 +58,46 @@ def test_bind_is_wrapped_only_until_the_last_port_is_bound():
         assert socket.socket.bind is not original
         socket.create_server(("127.0.0.1", port)).close()
     assert (started, socket.socket.bind) == (ports, original)
+
+
+@pytest.fixture
+def started(monkeypatch):
+    """The starts so far; the test's end restores the methods of sockets."""
+    monkeypatch.setattr(child_processes, "_starts", {})
+    for name in ("bind", "listen"):
+        monkeypatch.setattr(socket.socket, name, getattr(socket.socket, name))
+    return []
+
+
+@pytest.mark.sockets
+def test_a_child_that_listens_on_its_parents_socket_starts(started):
+    original = socket.socket.listen
+    with socket.create_server(("127.0.0.1", 0)) as passed:
+        when_bound(passed.getsockname()[1], lambda: started.append("shop"))
+        passed.listen(8)
+    assert (started, socket.socket.listen) == (["shop"], original)
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize(
+    ("stack", "is_fixed", "kind", "starts"),
+    [
+        ("multiprocessing.process", True, socket.SOCK_STREAM, True),
+        ("multiprocessing.process", False, socket.SOCK_STREAM, False),  # it looks for a free port
+        ("multiprocessing.process", True, socket.SOCK_DGRAM, False),
+        ("multiprocessing.pool multiprocessing.process", True, socket.SOCK_STREAM, False),
+        ("concurrent.futures.process multiprocessing.process", True, socket.SOCK_STREAM, False),
+        ("threading", True, socket.SOCK_STREAM, False),  # as the peer of a handle
+    ],
+)
+def test_a_child_behind_a_proxy_starts_at_another_port(
+    monkeypatch, started, stack, is_fixed, kind, starts
+):
+    port = free_port() if is_fixed else 0
+    monkeypatch.setattr(
+        child_processes, "callers", lambda: [(name, None) for name in stack.split()]
+    )
+    when_bound(80, lambda: started.append("shop"))
+    with socket.socket(type=kind) as own:
+        own.bind(("127.0.0.1", port))
+    assert bool(started) == starts

@@ -444,6 +444,25 @@ def test_a_server_stays_drained_if_the_old_master_stops_early(shop, masters, how
 
 
 @pytest.mark.parametrize("masters", sampled(["", "attach"], in_ci=[]), indirect=True)
+@pytest.mark.parametrize("stage", ["importing", "loading"])
+def test_a_server_gets_no_calls_while_only_a_release_that_hangs_is_left(shop, masters, stage):
+    def gets_calls():
+        instance = masters.instance()
+        return instance.status == "UP" and not instance.failing
+
+    (keeper,) = masters.keepers()
+    (shop.directory / stage).touch()
+    os.kill(masters.old, signal.SIGUSR2)
+    shop.await_imports(2, *[stage] * (stage == "importing"))
+    os.kill(masters.old, signal.SIGTERM)
+    eventually(lambda: not gets_calls())
+    (shop.directory / stage).unlink()
+    eventually(lambda: not _is_running(keeper))
+    # A mark that the old keeper had left behind would last for 30 s.
+    eventually(gets_calls, limit=10)
+
+
+@pytest.mark.parametrize("masters", sampled(["", "attach"], in_ci=[]), indirect=True)
 def test_a_rollback_restores_the_fields_of_the_old_release(shop, masters):
     shop.evaluate(f"peer.report({shop.service!r}, {shop.id!r}, 'DOWN').id")
     masters.upgrade()

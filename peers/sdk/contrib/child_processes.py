@@ -26,6 +26,8 @@ from .masters import callers, is_loading_server
 _START_METHODS = {"multiprocessing.forkserver", "multiprocessing.spawn"}
 _UNPICKLERS = {"multiprocessing.connection", "multiprocessing.queues"}
 _POOLS = {"concurrent.futures.process", "multiprocessing.pool"}
+# uvloop listens in C, but first makes a socket that it is given non-blocking.
+_SERVING_METHODS = ("bind", "listen", "setblocking")
 
 # By port.
 _starts: dict[object, list[Callable[[], None]]] = {}
@@ -48,8 +50,8 @@ def repeats_parent(port: object, *, has_forked_helper: bool) -> bool:
 def when_bound(port: object, start: Callable[[], None]) -> None:
     """Call `start` in the thread that first serves a port, in this process and in its forks."""
     if not _starts:
-        _watch("bind")
-        _watch("listen")
+        for name in _SERVING_METHODS:
+            _watch(name)
     _starts.setdefault(port, []).append(start)
 
 
@@ -59,13 +61,8 @@ def _watch(name: str) -> None:
 
     def call_and_start(self: socket.socket, /, *args: Any) -> None:
         method(self, *args)
-        if self.family not in (socket.AF_INET, socket.AF_INET6):
-            return
-        port = args[0][1] if name == "bind" else self.getsockname()[1]
-        is_fixed = name == "bind" and port != 0 and self.type == socket.SOCK_STREAM
-        is_proxied = is_fixed and port not in _starts and _runs_own_target()
-        ports = list(_starts) if is_proxied else [port]
-        starts = [start for each in ports for start in _starts.pop(each, ())]
+        ports = _served_ports(self, bound_to=args[0] if name == "bind" else None)
+        starts = [start for port in ports for start in _starts.pop(port, ())]
         if not _starts:
             _unwatch()
         for start in starts:
@@ -79,6 +76,18 @@ def _unwatch() -> None:
     for name, (method, wrapper) in _wrapped.items():
         if getattr(socket.socket, name) is wrapper:
             setattr(socket.socket, name, method)
+
+
+def _served_ports(sock: socket.socket, bound_to: Any) -> list[object]:
+    """Return the registered ports that a socket serves; `bound_to` is the argument of `bind`."""
+    if sock.family not in (socket.AF_INET, socket.AF_INET6) or sock.type != socket.SOCK_STREAM:
+        return []
+    try:
+        port = (bound_to or sock.getsockname())[1]
+    except OSError:  # on Windows, until it is bound
+        return []
+    is_proxied = bound_to and port != 0 and port not in _starts and _runs_own_target()
+    return list(_starts) if is_proxied else [port]
 
 
 def _runs_own_target() -> bool:

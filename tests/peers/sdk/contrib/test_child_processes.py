@@ -116,11 +116,12 @@ if __name__ == "__main__":
     context.Process(target=tasks.serve_socket, args=(listener,)).start()
 """
 _UVICORN = """
-import uvicorn
+import os, uvicorn
 from shop import PORT
 
 if __name__ == "__main__":
-    uvicorn.run("shop:app", port=PORT, workers=2, interface="wsgi", timeout_worker_healthcheck=90)
+    options = dict(interface="wsgi", loop=os.environ["LOOP"], timeout_worker_healthcheck=90)
+    uvicorn.run("shop:app", port=PORT, workers=2, **options)
 """
 
 
@@ -220,6 +221,9 @@ def test_a_child_that_serves_its_parents_socket_is_listed(shop, method):
 
 
 @outside_ci
-def test_workers_whose_main_module_imports_the_application_stay_listed(shop):
-    shop.run("flask", "spawn", "launcher")
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+def test_workers_whose_main_module_imports_the_application_start_their_helpers(shop, loop):
+    pytest.importorskip(loop)
+    shop.run("flask", "spawn", "launcher", LOOP=loop)
+    eventually(lambda: shop.count_members() >= 3, _LIMIT)  # the master and both workers
     assert shop.get("look_up") == 1

@@ -64,7 +64,7 @@ def test_bind_is_wrapped_only_until_the_last_port_is_bound():
 def started(monkeypatch):
     """The starts so far; the test's end restores the methods of sockets."""
     monkeypatch.setattr(child_processes, "_starts", {})
-    for name in ("bind", "listen"):
+    for name in child_processes._SERVING_METHODS:
         monkeypatch.setattr(socket.socket, name, getattr(socket.socket, name))
     return []
 

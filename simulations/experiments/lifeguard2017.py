@@ -321,7 +321,8 @@ def _false_positives(
             "shares a core with seven others "
             "can be blocked again before that. Local health has less effect here: it helps against "
             "blocks that are shorter than an extended probe (up to 9 s), and ours are longer. "
-            "There are so few FP- that their percentages are due to chance."
+            "FP- is due to chance: one death that reaches all healthy members counts about 100 "
+            "times."
         ),
     )  # fmt: skip
     sums = {

@@ -33,7 +33,7 @@ def reasons_between(changes, peer, since, until):
     return [earlier[-1], *(event["reasons"] for event in own if event["time"] > since)]
 
 
-@pytest.mark.parametrize("peers", sampled(range(2, 9), in_ci=[2, 6]))
+@pytest.mark.parametrize("peers", sampled(range(2, 9), in_ci=[2, 4, 6]))
 def test_a_peer_that_can_only_receive_is_never_stale_and_unmarked(peers):
     mute = f"p{peers - 1}"
     events = [

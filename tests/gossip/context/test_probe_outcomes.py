@@ -71,10 +71,13 @@ def test_time_ends_it_too_and_later_in_bad_health() -> None:
     assert patient.look(40.0)
 
 
-@pytest.mark.parametrize(("heard", "is_loss"), [(0.05, True), (1.0, False)])
-def test_bad_health_prolongs_a_loss_only_until_all_live_members_are_heard(heard, is_loss):
+@pytest.mark.parametrize(
+    ("heard", "accused", "is_loss"), [(0.05, 0.0, True), (1.0, 0.5, False), (1.0, 1.0, True)]
+)
+def test_bad_health_prolongs_a_loss_only_until_all_live_members_are_heard(heard, accused, is_loss):
     answers = _after("--")
     answers._health.note(7)
+    answers._health.accused_at = accused
     answers._table.put(MemberUpdate("m0", 1, 0, Status.DEAD, ("10.0.0.1", 1), "", 1), 1.0)
     answers._table.rows["m1"].heard = heard
     assert not answers.look(4.9)

@@ -216,6 +216,20 @@ def test_restarts_after_a_small_loss_leave_no_mark(seed):
     assert play(["; ".join(rows)], seed=seed) == [[f"a, {restarting}: nothing"]], rows
 
 
+@pytest.mark.parametrize(
+    ("hosts", "lost"), [("a, b, c, d", "c"), ("a, b, c, d, e, f, g", "c, e, f")]
+)
+def test_a_peer_whose_return_ends_the_loss_preserves_no_longer_than_the_others(hosts, lost):
+    rows = [
+        f"{hosts} have disks; {hosts} form a mesh; c registers o1; {lost} lose power; 20 s pass",
+        "d loses power; 12 s pass",
+        "d restarts; 40 s pass",
+    ]
+    _, (during,), after = play(rows)
+    assert "[loss]" in during
+    assert len(after) == 1, after
+
+
 def test_a_host_that_restores_the_majority_under_a_new_name_inherits_no_loss():
     outage = "a, b, c, d, e, f form a mesh; b, c, d, e, f lose power; 90 s pass"
     half = f"{outage}; b restarts; c restarts under a new name; 15 s pass"

@@ -162,12 +162,14 @@ def outbidding_stamp(report: int) -> int:
     return min(report + 1, STAMP_LIMIT)
 
 
-def merged_results_stamp(highest: int, reported_ms: int) -> int:
+def merged_results_stamp(highest: int, published: int, reported_ms: int) -> int:
     """For a status that follows from the results of several peers; all of them derive the same.
 
     With a lower one, a spare would take a registration that it got before the report for the later
-    call, and publish it again.
+    call, and publish it again. `published` is the stamp of the report in the owner's record.
     """
+    if published < highest == stamp_at(reported_ms):
+        return highest  # a spare's copy of this very status has arrived before the owner's record
     return min(max(highest + 1, stamp_at(reported_ms)), STAMP_LIMIT)
 
 

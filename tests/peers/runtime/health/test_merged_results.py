@@ -63,6 +63,21 @@ async def test_watchers_see_one_change_for_a_new_result(autojump_clock, tmp_path
         assert record_of(site, 1).status == "DOWN", "for older readers"
 
 
+async def test_watchers_see_one_change_if_a_spares_copy_overtakes_the_owner(
+    autojump_clock, tmp_path
+):
+    async with open_site(tmp_path) as site:
+        for number in (4, 5, 6):
+            await site.start(number)
+        await site.register((1, 2, 4, 5, 6), LONG)
+        site.wakeups = 0
+        # No peer gets two reports in a row, so the owner stays.
+        for number, status in zip((2, 4, 5, 6, 1) * 4, ("warning", "passing") * 10, strict=True):
+            site.report(number, status)
+            await trio.sleep(2)
+        assert site.wakeups == 20
+
+
 async def test_steady_reports_to_two_peers_publish_nothing(autojump_clock, tmp_path):
     async with open_site(tmp_path) as site:
         await site.register((1, 2), REPORTED)

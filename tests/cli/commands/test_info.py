@@ -122,6 +122,12 @@ def test_each_remedy_is_named_once_and_two_are_compared(answers, blockage, lost,
     assert output.count("never forget them during a partition") == (has_choice or bool(blockage))
 
 
+def test_a_loss_with_a_known_cause_shows_it(answers):
+    lose(answers, "dead")
+    answers["/v1/info"]["reasons"] = [{"code": "loss", "text": "check for a firewall"}]
+    assert "check for a firewall" in gossamer("info").out
+
+
 @pytest.mark.parametrize("status", ["dead", "left"])
 def test_a_lost_region_is_compared_only_with_forgetting_dead_members(answers, status):
     lose(answers, status)

@@ -108,6 +108,16 @@ def test_members_that_run_after_their_death_on_evidence_are_missing(
     assert is_loss == (answers.is_loss and "firewall" in answers.reason.text)
 
 
+def test_a_later_accusation_does_not_revive_members_that_ran_long_ago():
+    answers = _answers(1)
+    update = MemberUpdate("m0", 1, 0, Status.DEAD, ("10.0.0.1", 1), "", 1, definite=True)
+    answers._table.put(update, 0.0).heard = 10.0
+    answers._health.accused_at = 69.0
+    for now, is_loss in ((69.0, True), (71.0, False)):
+        answers.look(now)
+        assert answers.is_loss == is_loss
+
+
 def test_a_member_counts_once_with_its_last_outcome() -> None:
     """A member that answers a later probe is no longer missing."""
     answers = _after("--")

@@ -11,7 +11,8 @@ Such a child runs the application's `register` once more in these ways:
 
 It may still be the server, as with `Process(target=app.run)`. Nothing tells that before it binds
 the port or listens on it, so its helper starts only then. Behind a proxy it binds another port, so
-outside of pools any fixed TCP port counts. A worker that a known server loads is not such a child.
+outside of pools any fixed TCP port counts, unless the parent serves the registered one.
+A worker that a known server loads is not such a child.
 If it binds in another way, as gevent does, the parent's helper lists it (`who_listens`).
 """
 
@@ -86,8 +87,14 @@ def _served_ports(sock: socket.socket, bound_to: Any) -> list[object]:
         port = (bound_to or sock.getsockname())[1]
     except OSError:  # on Windows, until it is bound
         return []
-    is_proxied = bound_to and port != 0 and port not in _starts and _runs_own_target()
-    return list(_starts) if is_proxied else [port]
+    if bound_to and port != 0 and port not in _starts and _runs_own_target():
+        return [each for each in _starts if not _is_parents(each)]
+    return [port]
+
+
+def _is_parents(port: object) -> bool:
+    parent = sys.modules["multiprocessing"].parent_process()
+    return parent is not None and is_left_to(parent.pid, port)
 
 
 def _runs_own_target() -> bool:

@@ -70,6 +70,17 @@ def started(monkeypatch):
 
 
 @pytest.mark.sockets
+def test_a_child_with_a_port_of_its_own_leaves_the_server_to_its_parent(monkeypatch, started):
+    monkeypatch.setattr(child_processes, "callers", lambda: [("multiprocessing.process", None)])
+    monkeypatch.setattr("multiprocessing.parent_process", lambda: SimpleNamespace(pid=0))
+    monkeypatch.setattr(child_processes, "is_left_to", lambda _, port: port == 80)
+    for port in (80, 81):
+        when_bound(port, lambda port=port: started.append(port))
+    socket.create_server(("127.0.0.1", free_port())).close()
+    assert started == [81]
+
+
+@pytest.mark.sockets
 def test_a_child_that_listens_on_its_parents_socket_starts(started):
     original = socket.socket.listen
     with socket.create_server(("127.0.0.1", 0)) as passed:

@@ -8,7 +8,7 @@ from typing import Any
 
 
 def given_lifespan(router: object) -> object:
-    """Return a router's argument `lifespan`, which FastAPI keeps only in closures."""
+    """Return a router's argument `lifespan`, which FastAPI keeps only in private places."""
     return next(_lifespans(router), None)
 
 
@@ -17,11 +17,19 @@ def _lifespans(router: object) -> Iterator[Any]:
     pending: list[Any] = [getattr(router, "lifespan_context", None)]
     while pending:
         first = pending.pop()
-        if getattr(first, "__name__", None) == "merged_lifespan":
+        name = getattr(first, "__name__", None)
+        if name == "_lifespan" and (listed := _listed_lifespans(first)):
+            pending += reversed(listed)
+        elif name == "merged_lifespan":
             parts = inspect.getclosurevars(inspect.unwrap(first)).nonlocals
             pending += [parts.get("nested_context"), parts.get("original_context")]
         elif first != getattr(router, "_lifespan_dependencies", None):
             yield first
+
+
+def _listed_lifespans(method: object) -> list[Any]:
+    """Return what a router's method enters; FastAPI before 0.170.12 nests closures instead."""
+    return getattr(getattr(method, "__self__", None), "_lifespan_contexts", [])
 
 
 @asynccontextmanager

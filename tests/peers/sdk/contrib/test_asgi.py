@@ -221,9 +221,10 @@ def test_handlers_of_included_routers_run_once_and_in_order(peer):
 
     router = add_handlers(fastapi.APIRouter(), "router")
     router.include_router(add_handlers(fastapi.APIRouter(), "nested"))
-    app = fastapi.FastAPI(lifespan=lifespan(peer, "events", port=1))
-    app.include_router(router)
-    add_handlers(app.router, "app")
+    app, plain = fastapi.FastAPI(lifespan=lifespan(peer, "events", port=1)), fastapi.FastAPI()
+    for each in (app, plain):
+        each.include_router(router)
+        add_handlers(each.router, "app")
 
     async def events_of(served):
         events.clear()
@@ -232,6 +233,8 @@ def test_handlers_of_included_routers_run_once_and_in_order(peer):
         return events.copy()
 
     alone = asyncio.run(events_of(router))
-    handlers = ["router", "nested", "app"]
-    assert asyncio.run(events_of(app.router)) == [*handlers, "serving", *handlers]
+    # The order depends on FastAPI's version; repeats are in the middle.
+    expected = asyncio.run(events_of(plain.router))
+    assert set(expected[:3]) == set(expected[-3:]) == {"router", "nested", "app"}
+    assert asyncio.run(events_of(app.router)) == [*expected[:3], "serving", *expected[-3:]]
     assert asyncio.run(events_of(router)) == alone

@@ -12,8 +12,8 @@ Such a child runs the application's `register` once more in these ways:
 It may still be the server, as with `Process(target=app.run)`. Nothing tells that before it binds
 the port or listens on it, so its helper starts only then. Behind a proxy it binds another port, so
 outside of pools any fixed TCP port counts, unless the parent serves the registered one.
-A worker that a known server loads is not such a child.
 If it binds in another way, as gevent does, the parent's helper lists it (`who_listens`).
+A worker that a known server loads is not such a child.
 """
 
 import socket
@@ -88,11 +88,11 @@ def _served_ports(sock: socket.socket, bound_to: Any) -> list[object]:
     except OSError:  # on Windows, until it is bound
         return []
     if bound_to and port != 0 and port not in _starts and _runs_own_target():
-        return [each for each in _starts if not _is_parents(each)]
+        return [registered for registered in _starts if not _is_served_by_parent(registered)]
     return [port]
 
 
-def _is_parents(port: object) -> bool:
+def _is_served_by_parent(port: object) -> bool:
     parent = sys.modules["multiprocessing"].parent_process()
     return parent is not None and is_left_to(parent.pid, port)
 

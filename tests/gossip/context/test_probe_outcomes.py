@@ -91,7 +91,7 @@ def test_bad_health_prolongs_a_loss_only_until_all_live_members_are_heard(heard,
         (2, True, 19.0, 19.0, True),
         (1, True, 19.0, 19.0, False),  # the firewall is that member's problem
         (2, False, 19.0, 19.0, False),  # the census counts silent members
-        (2, True, 0.5, 19.0, False),  # their last datagrams were still under way
+        (2, True, 0.5, 19.0, False),  # their last datagrams were still in flight
         (2, True, 4.0, 4.0, False),  # they may have ended since
     ],
 )

@@ -189,17 +189,17 @@ async def test_frozen_results_do_not_return_with_the_next_upgrade(
 ):
     async with open_site(tmp_path) as site:
         await site.register((1, 2), LONG)
-        for each in (1, 2):
-            site.report(each, frozen)
+        for peer in (1, 2):
+            site.report(peer, frozen)
             await trio.sleep(1)
-        for each in rolled_back:
-            await site.restart(each, MOVING)
+        for peer in rolled_back:
+            await site.restart(peer, MOVING)
             await trio.sleep(3)
         site.report(number, latest)
         await trio.sleep(30)  # until each disk has the other peer's records
         async with site.staying(shown):
-            for each in rolled_back:
-                await site.restart(each)
+            for peer in rolled_back:
+                await site.restart(peer)
                 await trio.sleep(10)
 
 

@@ -222,9 +222,9 @@ def test_handlers_of_included_routers_run_once_and_in_order(peer):
     router = add_handlers(fastapi.APIRouter(), "router")
     router.include_router(add_handlers(fastapi.APIRouter(), "nested"))
     app, plain = fastapi.FastAPI(lifespan=lifespan(peer, "events", port=1)), fastapi.FastAPI()
-    for each in (app, plain):
-        each.include_router(router)
-        add_handlers(each.router, "app")
+    for application in (app, plain):
+        application.include_router(router)
+        add_handlers(application.router, "app")
 
     async def events_of(served):
         events.clear()

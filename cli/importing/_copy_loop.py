@@ -468,6 +468,7 @@ def _translate(wanted: Registration) -> Json:
         "address": wanted.address,
         "ip": wanted.ip,
         "port": wanted.port,
+        "ports": dict(wanted.ports or {}),
         "scheme": wanted.scheme,
         "status": wanted.status,
         "tags": list(wanted.tags),

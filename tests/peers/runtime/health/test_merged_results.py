@@ -129,6 +129,28 @@ async def test_the_last_report_outlasts_its_peer_by_one_ttl(autojump_clock, tmp_
         await until(lambda: site.status() == "DOWN", 3, 0.1)
 
 
+@pytest.mark.parametrize("order", [(1, 2), (2, 1)], ids=["the owner", "the spare"])
+@pytest.mark.parametrize("seconds", range(120, 120 + TTL, 2))
+async def test_healing_revives_no_service_that_died_in_the_partition(
+    autojump_clock, tmp_path, order, seconds
+):
+    async with open_site(tmp_path) as site:
+        await site.register(order, REPORTED)
+        for number in order:
+            site.report(number)
+        await trio.sleep(1)
+        site.cut_off(1)
+        await trio.sleep(seconds)
+        site.town.network.heal()
+        # A peer that returns is a live member some round trips before its records are current.
+        seconds_up = 0
+        for _ in range(200):
+            await trio.sleep(0.1)
+            seconds_up += 0.1 * any(site.status(number) == "UP" for number in site.peers)
+        assert not site.peers[1].lookup("orders").degraded
+        assert seconds_up < 0.5
+
+
 async def test_a_later_report_ends_the_result_of_a_peer_in_its_grace(autojump_clock, tmp_path):
     async with open_site(tmp_path) as site:
         await site.register((1, 2), REPORTED)

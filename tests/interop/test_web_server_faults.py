@@ -445,7 +445,8 @@ def test_a_server_stays_drained_if_the_old_master_stops_early(shop, masters, how
 
 @pytest.mark.parametrize("masters", sampled(["", "attach"], in_ci=[]), indirect=True)
 @pytest.mark.parametrize("stage", ["importing", "loading"])
-def test_a_server_gets_no_calls_while_only_a_release_that_hangs_is_left(shop, masters, stage):
+@pytest.mark.parametrize("stop", [signal.SIGTERM, signal.SIGWINCH], ids=lambda stop: stop.name)
+def test_a_server_gets_no_calls_while_only_a_release_that_hangs_is_left(shop, masters, stage, stop):
     def gets_calls():
         instance = masters.instance()
         return instance.status == "UP" and not instance.failing
@@ -454,10 +455,13 @@ def test_a_server_gets_no_calls_while_only_a_release_that_hangs_is_left(shop, ma
     (shop.directory / stage).touch()
     os.kill(masters.old, signal.SIGUSR2)
     shop.await_imports(2, *[stage] * (stage == "importing"))
-    os.kill(masters.old, signal.SIGTERM)
+    os.kill(masters.old, stop)
     eventually(lambda: not gets_calls())
     (shop.directory / stage).unlink()
-    eventually(lambda: not _is_running(keeper))
+    if stop == signal.SIGTERM:
+        eventually(lambda: not _is_running(keeper))
+    else:
+        assert shop.evaluate("1")
     # A mark that the old keeper had left behind would last for 30 s.
     eventually(gets_calls, limit=10)
 

@@ -475,6 +475,7 @@ def _translate(wanted: Registration) -> Json:
         "weight": wanted.weight,
         "metadata": wanted.metadata,
         "zone": wanted.zone,
+        "region_address": wanted.region_address,
         "foreign": wanted.foreign,
         "ttl": LEASE,
         "source": IMPORT,

@@ -73,15 +73,17 @@ def test_a_move_keeps_maintenance_and_leaves_no_copy(peers, tmp_path, source):
         assert (result.code, "other hosts have nx@" in result.err) == (0, True)
 
 
-def test_a_copy_has_the_named_ports(peers):
+def test_a_copy_has_the_named_ports_and_the_region_address(peers):
     consul = address(peers.start("old", "--cluster", "old", "--consul", "127.0.0.1:0"), "consul")
     ports = [{"Name": "http", "Port": 8080, "Default": True}, {"Name": "grpc", "Port": 9090}]
-    service = {"Service": "api", "Ports": ports}
+    tagged = {"wan": {"Address": "203.0.113.7", "Port": 443}}
+    service = {"Service": "api", "Ports": ports, "TaggedAddresses": tagged}
     put(consul, "catalog/register", {"Node": "n", "Address": "192.0.2.1", "Service": service})
     peer = peers.start("mesh")
     gossamer("import", f"consul://{consul}", "--once", http=peer.http)
     (copy,) = peer.ask("GET", "/v1/services/api")[1]["instances"]
     assert (copy["port"], copy["ports"]) == (8080, {"http": 8080, "grpc": 9090})
+    assert copy["region_address"] == "203.0.113.7:443"
 
 
 def test_consuls_port_accepts_the_id_that_register_prints_for_a_file(peers, tmp_path):

@@ -97,7 +97,7 @@ class RegistryConfig:
     oldest is dropped."""
 
     owners_per_instance: int = 32
-    """Other owners considered per instance, by highest stamp; the rest are on standby."""
+    """Other owners considered per instance, live ones first; the rest are on standby."""
 
     writers_per_instance: int = 32
     """Latest remote removals, and overrides or reports, that apply per instance; the rest are on

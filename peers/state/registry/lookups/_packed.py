@@ -250,7 +250,7 @@ class PackedRecords:
             # First, so that the quarantine finds an entry if the rest fails.
             entry = self._entries[subject] = Entry()
             record = found.record
-            entry.admit(owner.name, record, "", 1)
+            entry.add(owner.name, record)
             owner.stamps[subject] = record.stamp
         return found is not None
 

@@ -52,6 +52,7 @@ class PartReader:
         instances_of: Callable[[str], Collection[InstanceKey]],
         find: Callable[[InstanceKey], Instance | None],
         read_record: Callable[[Owner, str, bytes | None, float], None],
+        rank_anew: Callable[[Owner], None],
         update: Callable[[Iterable[InstanceKey], float], None],
         show_all: Callable[[dict[InstanceKey, Shown | None], float], None],
         skip: Callable[[Exception, str, Collection[str]], None],
@@ -65,6 +66,7 @@ class PartReader:
         self._instances_of = instances_of
         self._find = find
         self._read_record = read_record
+        self._rank_anew = rank_anew
         self._update = update
         self._show_all = show_all
         self._skip = skip
@@ -261,6 +263,7 @@ class PartReader:
         return has_changed or owner.is_on_this_host != was_on_this_host
 
     def _refresh_all(self, owner: Owner, now: float) -> None:
+        self._rank_anew(owner)
         count = len(owner.stamps) + owner.packed
         if self._fits(owner.name, count):
             self._update(list(self._instances_of(owner.name)), now)

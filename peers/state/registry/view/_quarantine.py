@@ -76,7 +76,6 @@ class QuarantinedRecords:
             return
         if family == INSTANCES:
             entry.remove(owner)
-            entry.waiting = [each for each in entry.waiting if each[1] != owner]
         else:
             (entry.reports if family == REPORTS else entry.remote_ops).pop(owner, None)
         self.show(subject, entry, now)
@@ -97,11 +96,10 @@ class QuarantinedRecords:
         if not entry.records:
             self._quarantine.set_aside(error, _BY, key=instance_record_key(subject))
             return
-        for owner in (*entry.records, *(name for _, name in entry.waiting)):
+        for owner in (*entry.records, *entry.waiting):
             self._set_aside(error, owner, instance_key_in(self._owners[owner].values, subject))
             self._owners[owner].stamps.pop(subject, None)
             entry.remove(owner)
-        entry.waiting = []
         self.show(subject, entry, now)
 
     def update(self) -> None:

@@ -51,6 +51,15 @@ def test_a_copy_that_forgets_its_supplier_is_found_and_shrunk(monkeypatch, one_a
 
 
 @pytest.mark.long
+def test_departed_owners_crowd_out_no_live_one(one_attempt):
+    hosts = [{}, {"keeps_name": False}, {"keeps_name": False, "owners_per_instance": 2}]
+    steps = [_register("s", host, source="process") for host in (0, 2)]
+    steps += [Step("s", "edit", 1, {"tags": ["e"]})]
+    steps += [Step("", "restart", 1, ("stops", 0)), Step("", "restart", 2, ("crashes", 0))]
+    assert run(Plan(0, hosts, [*steps, Step("", "wait", 0, 25)])) is None
+
+
+@pytest.mark.long
 def test_a_queue_that_waits_for_a_dead_co_owner_loses_no_deregistration(one_attempt):
     services = [f"s{number}" for number in range(6)]
     steps = [_register(each, host, lifetime="permanent") for host in (2, 0) for each in services]

@@ -6,6 +6,7 @@ import pytest
 from gossamer.gossip import Member, Status
 from gossamer.peers.model import Override
 from gossamer.peers.state.records import MemberFromDisk, Record
+from gossamer.peers.state.registry.entries import rank
 from gossamer.peers.state.registry.entries._conflict_resolution import shown_until
 from gossamer.peers.state.registry.entries._entry import (
     NO_DECISION,
@@ -200,12 +201,10 @@ def test_a_restart_grace_does_not_cover_the_sources_that_have_ended():
 
 
 def test_records_beyond_the_limit_wait_in_their_own_entry():
-    entry = Entry()
-    arrivals = [("a", 3), ("b", 2), ("me", 0), ("c", 1), ("d", 4)]
-    fits = [entry.admit(name, replace(RECORD, stamp=stamp), "me", 2) for name, stamp in arrivals]
-    assert (fits, Entry().waiting) == ([True, True, True, False, False], [])
-    assert [name for name in "abcde" if entry.has_owner(name)] == [*"abcd"]
-    assert [entry.discard(name, 0, "me") for name in ("me", "a", "d")] == [None, "b", "c"]
+    entry = Entry({"a": RECORD, "b": RECORD})
+    entry.defer(rank(Owner("b", 1), RECORD))
+    assert ([*entry.records], [*entry.waiting], Entry().waiting) == (["a"], ["b"], {})
+    assert [name for name in "abc" if entry.has_owner(name)] == [*"ab"]
 
 
 @pytest.mark.parametrize("position", [0, 1], ids=["service", "id"])

@@ -1,20 +1,21 @@
 """One instance under many owners: a limited number compete, whatever order they come in."""
 
 from collections.abc import Sequence
-from itertools import permutations
+from dataclasses import replace
 
 import pytest
-from hypothesis import given, strategies as st
+from hypothesis import example, given, strategies as st
 from virtual.cores import EPOCH, Bench, about
 
+from gossamer.gossip import Status
 from gossamer.gossip.messages import decode_entry
 from gossamer.gossip.messages._updates import SNAPSHOT
 from gossamer.gossip.util import encode
 from gossamer.peers import RegistryConfig
-from gossamer.peers.model import ConfigError, Override
+from gossamer.peers.model import ConfigError, Override, Registration
+from gossamer.peers.state.records import held_from
 from gossamer.peers.state.records._record_format import Record, encode_record
 from gossamer.peers.state.registry import Registry
-from gossamer.peers.state.registry.entries._entry import Entry
 from gossamer.peers.state.registry.entries._remote_op_format import (
     RemoteOp,
     RemoteOpKind,
@@ -29,57 +30,6 @@ def _record(stamp: int, port: int = 80) -> Record:
     return Record(
         stamp, "UP", "10.0.0.1", port, (), (), 1, None, None, MOMENT, MOMENT, None, 0
     )  # fmt: skip
-
-
-def _admit(entry: Entry, owners: dict[str, int], limit: int) -> None:
-    for owner, stamp in owners.items():
-        entry.admit(owner, _record(stamp), "me", limit)
-
-
-@pytest.mark.parametrize(("count", "waiting"), [(2, 0), (3, 0), (4, 1)])
-def test_as_many_owners_compete_as_the_limit_says(count: int, waiting: int) -> None:
-    """The cases are one below the limit, the limit, and one above.
-
-    The peer's own record is not counted.
-    """
-    entry = Entry()
-    _admit(entry, {"me": 0, **{f"o{number}": number for number in range(count)}}, 3)
-    assert len(entry.records) == 1 + count - waiting
-    assert "me" in entry.records
-    assert len(entry.waiting) == waiting
-
-
-def test_the_order_of_arrival_does_not_matter() -> None:
-    """The highest stamps compete; of equal stamps, the last names."""
-    stamps = {"a": 5, "b": 7, "c": 7, "d": 1, "me": 0}
-    for order in permutations(stamps):
-        entry = Entry()
-        _admit(entry, {owner: stamps[owner] for owner in order}, 2)
-        assert entry.records.keys() == {"b", "c", "me"}
-        assert entry.waiting == [(1, "d"), (5, "a")]
-
-
-@given(
-    st.lists(st.tuples(st.sampled_from("abcdefgh"), st.one_of(st.none(), st.integers(0, 5)))),
-    st.integers(1, 4),
-)
-def test_what_competes_is_a_function_of_what_is_held(
-    steps: list[tuple[str, int | None]], limit: int
-) -> None:
-    """After any changes of owners, the same ones compete as if all had come together."""
-    entry, held = Entry(), dict[str, int]()
-    for owner, stamp in steps:
-        if owner in held:
-            promoted = entry.discard(owner, held.pop(owner), "me")
-            if promoted is not None:
-                entry.admit(promoted, _record(held[promoted]), "me", limit)
-        if stamp is not None:
-            held[owner] = stamp
-            entry.admit(owner, _record(stamp), "me", limit)
-    fresh = Entry()
-    _admit(fresh, held, limit)
-    assert entry.records.keys() == fresh.records.keys()
-    assert entry.waiting == fresh.waiting
 
 
 def _registry(limit: int) -> tuple[Bench, Registry]:
@@ -115,6 +65,55 @@ def _publish(
 
 def _shown(registry: Registry) -> list[tuple[str, int]]:
     return [(each.owner, each.port) for each in registry.lookup("orders")]
+
+
+@pytest.mark.parametrize(("count", "waiting"), [(2, 0), (3, 0), (4, 1)])
+def test_as_many_owners_compete_as_the_limit_says(count: int, waiting: int) -> None:
+    """The peer's own record is not counted."""
+    bench, registry = _registry(3)
+    wanted = Registration(service="orders", port=80, address="10.0.0.1", id="one")
+    registry.register(wanted, bench.now)
+    for number in range(1, 1 + count):
+        _claim(bench, registry, f"o{number}", number)
+    kept = registry.kept()
+    assert (kept["competing"], kept["waiting"]) == (1 + count - waiting, waiting)
+
+
+def _play(steps, limit):
+    """Yield the owner that lookups show after each step, unless it is absent and may expire."""
+    bench, registry = _registry(limit)
+    for number, (owner, event, stamp) in enumerate(steps, 1):
+        record = _record(stamp)
+        if isinstance(event, Status):
+            bench.hear("judge", updates=[about(owner, event, incarnation=number).encode()])
+            registry.handle_all(bench.events(), bench.now)
+        else:
+            bench.hear(owner, updates=[about(owner, incarnation=number).encode()])
+            kinds = {
+                "plain": record,
+                "leased": replace(record, ttl_ms=30_000),
+                "permanent": held_from(record, 100 - number),
+            }
+            records = [KEY, encode_record(kinds[event])] if event else []
+            _publish(bench, registry, owner, records, number)
+        found = registry.lookup("orders")
+        yield [shown.owner for shown in found if shown.verified or shown.permanent]
+
+
+_EVENTS = ["plain", "leased", "permanent", None, Status.LEFT, Status.ALIVE]
+
+
+@given(
+    st.lists(
+        st.tuples(st.sampled_from("abcde"), st.sampled_from(_EVENTS), st.integers(1, 3)),
+        max_size=20,
+    ),
+    st.integers(1, 3),
+)
+@example([("a", "plain", 1), ("b", "plain", 2), ("b", Status.LEFT, 1)], 1)
+@example([("a", "permanent", 1), ("b", "permanent", 1), ("b", Status.LEFT, 1)], 1)
+def test_the_limit_does_not_change_the_winner(steps, limit):
+    assert [*_play(steps, limit)] == [*_play(steps, 32)]
 
 
 def test_the_next_owner_moves_up_when_one_goes() -> None:

@@ -34,7 +34,7 @@ def entries(*items):
         entry = Entry(remote_ops={}, reports={})
         for name, item in order:
             if isinstance(item, Record):
-                entry.admit(name, item, "me", 32)
+                entry.add(name, item)
             else:
                 is_report = item.kind is RemoteOpKind.REPORT
                 (entry.reports if is_report else entry.remote_ops)[name] = item

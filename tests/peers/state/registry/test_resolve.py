@@ -63,14 +63,13 @@ def test_which_owner_wins(records, expected):
     assert resolve(Entry(records), OWNERS, NOTHING, 110) == expected
 
 
-@pytest.mark.parametrize("limit", [2, 32])
-def test_the_order_of_arrival_changes_nothing(limit):
+def test_the_order_of_arrival_changes_nothing():
     for records in product([PLAIN, LEASED, LATER, PERMANENT, EDIT], repeat=len(OWNERS)):
         results = set()
         for arrivals in permutations(zip(OWNERS, records, strict=True)):
             entry = Entry()
             for name, record in arrivals:
-                entry.admit(name, record, "me", limit)
+                entry.add(name, record)
             results.add(resolve(entry, OWNERS, NOTHING, 110))
         assert len(results) == 1, records
 

@@ -35,8 +35,8 @@ def result(status, since_ms, *, is_valid=True, ttl=TTL):
 def merged(shown, spare, *, owner=None, at=LIVE):
     """Return what readers make of the record of `a`, beside that of the spare `b`."""
     entry = Entry()
-    entry.admit("a", shown, "me", 9)
-    entry.admit("b", spare, "me", 9)
+    entry.add("a", shown)
+    entry.add("b", spare)
     return with_heard(shown, shown.report, entry, "a", {"a": owner or Owner("a", 1), "b": at})
 
 

@@ -59,8 +59,6 @@ async def _find_differences(site, *others):
         instances = [shown(peer, service) for peer in peers]
         if _has_no_room(site, instances[0]):
             instances[len(site.peers) :] = filter(None, instances[len(site.peers) :])
-        if any(_hides_a_copy(peer, service) for peer in peers):
-            instances = [each and each | {"owner": None} for each in instances]
         if what := _difference(instances) or _wrong_value(site, service, instances[0], drains[0]):
             return Breach(what, service, instances)
     return None
@@ -71,14 +69,6 @@ def _has_no_room(site, instance):
     if instance is None or instance["owner"] != NO_PEER:
         return False
     return all(len(own := peer._registry._own) >= own._limit for peer in site.peers)
-
-
-def _hides_a_copy(peer, service):
-    """Whether `owners_per_instance` hides a copy of the latest record; see limits.md."""
-    entry = peer._registry._view.entry((service, ID))
-    if entry is None or not (entry.waiting and entry.has_permanent):
-        return False
-    return max(entry.waiting)[0] == max(record.stamp for record in entry.records.values())
 
 
 def _difference(instances):

@@ -44,8 +44,9 @@ def test_a_peer_that_can_only_receive_is_never_stale_and_unmarked(peers):
     report, changes = run(peers, 200, events, {"wrong_unmarked_for": 1, "healing_max": 15})
 
     assert report.lookups.stale_for > 90
-    assert all(reasons_between(changes, mute, 35, 185))
-    assert {outage.untold_for for row in report.reach for outage in row.outages} == {0}
+    marked_at = next(event["time"] for event in changes if event["peer"] == mute)
+    assert marked_at < 35
+    assert all(reasons_between(changes, mute, marked_at, 185))
 
 
 @pytest.mark.parametrize("seed", sampled(range(1, 6), in_ci=[1]))

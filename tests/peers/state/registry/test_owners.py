@@ -112,7 +112,7 @@ _EVENTS = ["plain", "leased", "permanent", None, Status.LEFT, Status.ALIVE]
 )
 @example([("a", "plain", 1), ("b", "plain", 2), ("b", Status.LEFT, 1)], 1)
 @example([("a", "permanent", 1), ("b", "permanent", 1), ("b", Status.LEFT, 1)], 1)
-def test_the_limit_does_not_change_the_winner(steps, limit):
+def test_the_limit_does_not_change_which_live_or_permanent_record_wins(steps, limit):
     assert [*_play(steps, limit)] == [*_play(steps, 32)]
 
 

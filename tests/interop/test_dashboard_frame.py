@@ -151,6 +151,7 @@ def test_the_frame_passes_axe_while_in_use(page: Page, site: str, theme: Any) ->
     """Also with an open search, and with an open dialog."""
     page.emulate_media(color_scheme=theme)
     page.goto(f"{site}/#/keys/db%2Fk1")
+    expect(page.get_by_role("heading", level=1)).to_be_visible()
     page.get_by_label("Go to").fill("or")
     expect(page.get_by_role("option", name=re.compile("^orders"))).to_be_visible()
     assert not violations(page)

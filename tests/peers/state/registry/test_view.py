@@ -210,6 +210,7 @@ def test_an_instance_that_fails_later_loses_all_its_records_until_they_change():
     core = ViewedCore(quarantine)
     for at, name in enumerate("abc"):
         core.put(name, record(at))
+    core.fail("b")
     core.preserved = None  # so that the question raises
     core.fail("c")
     assert (core.view.entry(ONE), left_out_of(core.view)) == (None, [left_out(3)])

@@ -160,7 +160,9 @@ def test_an_ack_has_the_clock_on_request_and_for_ten_minutes_when_it_was_set():
     peer.context.clock.record("a", EPOCH, peer.now)
     peer.context.clock.read(later / 1000, peer.now)
     assert clock_items() == (later, True, later)
+    assert [ack.message.clock for ack in peer.ping()] == [later]
     peer.now += 601
+    assert [ack.message.clock for ack in peer.ping()] == [None]
     assert clock_items() == (later + 601_000, False, None)
 
 

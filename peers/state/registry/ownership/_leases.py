@@ -23,7 +23,7 @@ to the members that it has met, and once more to the owner when it has joined.
 
 A lease does not outlive its health checks, whose definitions only one peer has.
 No other peer takes it over, and after a restart without them only a registration renews it.
-Other peers refuse its heartbeats too, if they know that the owner has no disk.
+Other peers refuse its heartbeats too, if the record says so or the owner has no disk.
 An edit at another peer moves the lease. Its record names the first peer in `lives_with`, ends with
 that peer's record, and passes each heartbeat on to it.
 
@@ -41,6 +41,7 @@ from gossamer.peers.state.records import (
     MemberFromDisk,
     Replication,
     member_has_disk,
+    read_tail,
 )
 from gossamer.peers.state.registry.view import RegistryView
 
@@ -197,10 +198,11 @@ class ForwardedHeartbeats:
             return False
         entry, member = self._view.entry(subject), self._mesh.members.get(owner)
         record = None if entry is None else entry.records.get(owner)
-        if record is None or member is None:
-            return True
         # A lease has `renewed_ms` after its owner's restart, which only a disk's checks survive.
-        return not (record.renewed_ms and record.checks and member_has_disk(member) is False)
+        if record is None or member is None or not (record.renewed_ms and record.checks):
+            return True
+        has_no_disk = member_has_disk(member) is False
+        return not (has_no_disk or read_tail(record.tail).checks_lost_by == owner)
 
     def forward(self, subject: InstanceKey, owner: str, ttl: float, now: float) -> bool:
         """Forward a heartbeat to the owner; return False if it cannot renew the lease."""

@@ -28,6 +28,7 @@ class Site:
         self.owner = self.other = None
         self.server = QueueingServer(town, WEB.address)
         self.registrations = 0
+        self.next_data_dir = None
         self._prefers_owner, self._obeys_404 = prefers_owner, obeys_404
 
     async def start_owner(self, **settings):
@@ -49,7 +50,13 @@ class Site:
 async def restart(site):
     site.owner.abort()
     await trio.sleep(0.1)
-    await site.start_owner()
+    await site.start_owner(data_dir=site.next_data_dir)
+
+
+async def restart_twice(site):
+    await restart(site)
+    await trio.sleep(1)
+    await restart(site)
 
 
 async def restart_twice_with_a_new_disk(site):
@@ -63,6 +70,12 @@ async def restart_and_edit(site):
     await restart(site)
     await until(lambda: site.owner.lookup("web"), 1)
     site.owner.register_or_replace(site.owner.find("web", "w").change(ttl=TTL + 1, stamp=None))
+
+
+async def restart_and_edit_the_weight(site):
+    await restart(site)
+    await until(lambda: site.owner.lookup("web"), 1)
+    site.owner.register_or_replace(site.owner.find("web", "w").change(weight=7, stamp=None))
 
 
 async def leave(site):
@@ -154,19 +167,44 @@ async def test_the_status_follows_the_server(
 
 
 @pytest.mark.parametrize("prefers_owner", [True, False], ids=["to_owner", "to_other"])
-@pytest.mark.parametrize("event", [restart, restart_and_edit, register_at_both_and_restart])
+@pytest.mark.parametrize("has_disk", [False, True], ids=["no_disk", "empty_disk"])
+@pytest.mark.parametrize(
+    "event",
+    [
+        restart, restart_twice, restart_and_edit, restart_and_edit_the_weight,
+        register_at_both_and_restart,
+    ],
+)  # fmt: skip
 async def test_a_client_learns_of_lost_checks_before_its_lease_ends(
-    event, prefers_owner, autojump_clock, tmp_path
+    event, has_disk, prefers_owner, autojump_clock, tmp_path
 ):
     async with open_town() as town, trio.open_nursery() as nursery:
         site = await open_site(
             town, nursery, tmp_path, event, prefers_owner=prefers_owner, obeys_404=True
         )
+        site.next_data_dir = tmp_path / "new" if has_disk else None
         await trio.sleep(0.5)
         await event(site)
         with trio.move_on_after(2 * TTL):
             async for found in site.other.watch("web"):
                 assert found
+        nursery.cancel_scope.cancel()
+
+
+async def test_checks_that_are_registered_again_survive_the_next_restart(autojump_clock, tmp_path):
+    async with open_town() as town, trio.open_nursery() as nursery:
+        site = await open_site(
+            town, nursery, tmp_path, restart, prefers_owner=False, obeys_404=True
+        )
+        site.next_data_dir = tmp_path / "new"
+        await restart(site)
+        await until(lambda: site.owner.lookup("web"), 1)
+        site.owner.register_or_replace(WEB)
+        await site.owner.leave()
+        await site.start_owner(data_dir=site.next_data_dir)
+        await trio.sleep(2 * TTL)
+        assert site.other.lookup("web")
+        assert site.registrations == 0
         nursery.cancel_scope.cancel()
 
 

@@ -275,6 +275,14 @@ def test_the_bytes_of_ttl_results_are_read_for_ever() -> None:
     assert write_tail(heard_by="a", heard=heard, reported_to="a") == tail
 
 
+def test_the_bytes_of_lost_checks_are_read_for_ever() -> None:
+    tail = bytes.fromhex(
+        "981c6770726f6365737300600060806060806060006060f4806060f46060f480606080606161"
+    )
+    assert read_tail(tail) == RecordExtensions(checks_lost_by="a")
+    assert write_tail(checks_lost_by="a") == tail
+
+
 def test_ttl_results_make_a_full_record_large_rather_than_cost_its_checks() -> None:
     checks = [CheckState(f"{number:064}", "critical", "x" * 200) for number in range(4)]
     heard = [TtlResult(check.name, "critical", 1, check.output, True, 1) for check in checks]

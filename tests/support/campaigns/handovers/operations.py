@@ -43,8 +43,6 @@ class Operations:
         """Start a peer again with its name, but with an empty directory."""
         await self._stop(host, "leaves")
         shutil.rmtree(host.data_dir, ignore_errors=True)
-        if self._plan.kind == "leased-checked" and host.peer.config.data_dir:
-            self._excuse_lost_checks(host)
         await self._fleet.start(host)
         await self._expect_back(host, registers=True)
 
@@ -157,12 +155,6 @@ class Operations:
         """As bounds.md says, the leases that a peer still owns await their checks at its start."""
         for entry in self._owned_by(host):
             entry.may_start_until = now() + SPREAD
-
-    def _excuse_lost_checks(self, host):
-        """As bounds.md says, other peers accept heartbeats that an empty disk's peer ignores."""
-        for entry in self._owned_by(host):
-            if entry.at is not host or self._plan.client == "balanced":
-                entry.may_lack_until = now() + self._plan.fields["ttl"] + self._plan.period + SPREAD
 
     def _owned_by(self, host):
         witness = next(other.peer for other in self._fleet.hosts if other.is_ready)

@@ -7,8 +7,7 @@ those that are the same for all kinds of copies:
 - An IP address counts only at the owner that looked it up. The new owner continues with it.
 - The mark `failing` and a standing count only at the owner that they name. The copy drops them,
   or they would count again when the instance returns there.
-- So do `heard_by`, `heard` and `reported_to`, which say what reports that owner has got.
-- So does `checks_lost_by`.
+- So do `heard_by`, `heard`, `reported_to` and `checks_lost_at`, which describe that owner's checks.
 - `lives_with` names another peer than the owner.
 
 The rest says what the owner itself does or has seen, so the kind of copy decides: `checks`,
@@ -43,8 +42,8 @@ def with_owner(record: Record, owner: str, new_owner: str) -> Record:
             cleared |= _NO_STANDING
         if known.heard_by or known.reported_to:
             cleared |= _NO_REPORTS
-        if known.checks_lost_by:
-            cleared["checks_lost_by"] = ""
+        if known.checks_lost_at:
+            cleared["checks_lost_at"] = 0
         if known.lives_with == new_owner:
             cleared["lives_with"] = ""
         if cleared:

@@ -34,11 +34,12 @@ from hashlib import blake2b
 from itertools import islice
 from math import inf
 
-from gossamer.gossip import MARK_SIZE, BoundedMap, RenewalsHeard
+from gossamer.gossip import MARK_SIZE, BoundedMap, Member, RenewalsHeard
 from gossamer.peers.state.records import (
     Deadlines,
     InstanceKey,
     MemberFromDisk,
+    Record,
     Replication,
     member_has_disk,
     read_tail,
@@ -168,6 +169,13 @@ def pass_on(mesh: Replication, subject: InstanceKey, to: str, ttl: float, now: f
     mesh.renew(to, mark_of(subject), _gathering(ttl), now)
 
 
+def _has_lost_checks(record: Record, owner: Member) -> bool:
+    # A lease has `renewed_ms` after its owner's restart, which only a disk's checks survive.
+    if not (record.renewed_ms and record.checks):
+        return False
+    return member_has_disk(owner) is False or read_tail(record.tail).checks_lost_at == owner.born
+
+
 class ForwardedHeartbeats:
     """The heartbeats that this peer has forwarded, until their owners acknowledge them."""
 
@@ -198,11 +206,7 @@ class ForwardedHeartbeats:
             return False
         entry, member = self._view.entry(subject), self._mesh.members.get(owner)
         record = None if entry is None else entry.records.get(owner)
-        # A lease has `renewed_ms` after its owner's restart, which only a disk's checks survive.
-        if record is None or member is None or not (record.renewed_ms and record.checks):
-            return True
-        has_no_disk = member_has_disk(member) is False
-        return not (has_no_disk or read_tail(record.tail).checks_lost_by == owner)
+        return record is None or member is None or not _has_lost_checks(record, member)
 
     def forward(self, subject: InstanceKey, owner: str, ttl: float, now: float) -> bool:
         """Forward a heartbeat to the owner; return False if it cannot renew the lease."""

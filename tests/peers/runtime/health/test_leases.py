@@ -10,6 +10,7 @@ from virtual.whole_peers import open_town, schedule_by_seed, until, vanish
 
 from gossamer.peers import NotFound, Unavailable
 from gossamer.peers.model import Registration
+from gossamer.peers.state.registry.ownership import OwnRecords
 
 pytestmark = pytest.mark.long
 
@@ -205,6 +206,38 @@ async def test_checks_that_are_registered_again_survive_the_next_restart(autojum
         await trio.sleep(2 * TTL)
         assert site.other.lookup("web")
         assert site.registrations == 0
+        nursery.cancel_scope.cancel()
+
+
+async def test_an_outdated_disk_does_not_hide_lost_checks(autojump_clock, tmp_path):
+    async with open_town() as town:
+        other, owner = await town.start(1), await town.start(2, data_dir=tmp_path / "old")
+        await trio.sleep(1)
+        await owner.leave()
+        owner = await town.start(2, data_dir=tmp_path / "new")
+        owner.register_or_replace(WEB)
+        await until(lambda: other.knows("web"), 2)
+        await owner.leave()
+        await town.start(2, data_dir=tmp_path / "old")
+        await trio.sleep(1)
+        assert other.knows("web")
+        with pytest.raises(NotFound, match="lost its checks"):
+            other.heartbeat("web", "w")
+
+
+async def test_lost_checks_of_an_earlier_life_do_not_count(autojump_clock, monkeypatch, tmp_path):
+    """After a rollback, the owner keeps `checks_lost_at` although its checks run again."""
+    async with open_town() as town, trio.open_nursery() as nursery:
+        site = await open_site(town, nursery, tmp_path, restart, prefers_owner=False)
+        site.next_data_dir = tmp_path / "new"
+        await restart(site)
+        await trio.sleep(1)
+        monkeypatch.setattr(OwnRecords, "publish_lost_checks", lambda *_: None)
+        site.owner.register_or_replace(WEB)
+        await site.owner.leave()
+        await site.start_owner(data_dir=site.next_data_dir)
+        await trio.sleep(2 * TTL)
+        assert site.other.lookup("web")
         nursery.cancel_scope.cancel()
 
 

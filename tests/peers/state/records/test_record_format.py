@@ -277,10 +277,10 @@ def test_the_bytes_of_ttl_results_are_read_for_ever() -> None:
 
 def test_the_bytes_of_lost_checks_are_read_for_ever() -> None:
     tail = bytes.fromhex(
-        "981c6770726f6365737300600060806060806060006060f4806060f46060f480606080606161"
+        "981c6770726f6365737300600060806060806060006060f4806060f46060f480606080601b0000019c13ec9e7b"
     )
-    assert read_tail(tail) == RecordExtensions(checks_lost_by="a")
-    assert write_tail(checks_lost_by="a") == tail
+    assert read_tail(tail) == RecordExtensions(checks_lost_at=1_769_860_800_123)
+    assert write_tail(checks_lost_at=1_769_860_800_123) == tail
 
 
 def test_ttl_results_make_a_full_record_large_rather_than_cost_its_checks() -> None:

@@ -43,7 +43,7 @@ def test_each_field_has_a_rule_for_copies():
         ({"zone": "z", "failing_by": "me", "failing_reason": "x", "failing_tentative": True}, {}),
         ({"zone": "z", "heard_by": "me", "heard": [("t", "passing", 1, "", True, 9)]}, {}),
         ({"zone": "z", "reported_to": "me"}, {}),
-        ({"zone": "z", "checks_lost_by": "me"}, {}),
+        ({"zone": "z", "checks_lost_at": 1}, {}),
         ({"zone": "z", "ip": HOST}, {"ip": HOST}),
         ({"zone": "z", "ip": HOST, "resolved_by": "b"}, {"ip": HOST, "resolved_by": "me"}),
     ],

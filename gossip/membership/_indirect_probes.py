@@ -53,8 +53,9 @@ class PingResponder(Component):
         if row is not None:
             first += self._membership.warning(row)
         ack = Ack(message.sequence, self._digest.value)
+        was_set = self._clock.was_set(now)
         # Few pings ask, so a peer could otherwise miss a step of the mesh's time for minutes.
-        if (was_set := self._clock.was_set(now)) or message.flags & PingFlags.CLOCK:
+        if was_set or message.flags & PingFlags.CLOCK:
             ack.clock, ack.was_set = self._clock.wall(now), was_set
             ack.set_at = self._clock.set_at if was_set else None
         if row is not None and row.address != sender and row.epoch == epoch:

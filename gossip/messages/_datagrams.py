@@ -95,10 +95,10 @@ class Ack:
     """[1, sequence, digest, clock, source, padding, coordinates, was_set, set_at]: I am here.
 
     The items behind the digest may be missing, or null: the sender's wall clock in Unix
-    milliseconds, if the ping asked for it or it was set; [host, port] from which the ping came, if
-    that is not the address that the sender has for the other peer; padding; coordinates, if the
-    ping asked for them; true if the sender's wall clock was set in the last minutes; and what it
-    showed then.
+    milliseconds, if the ping asked for it or the clock was set recently; [host, port] from which
+    the ping came, if that is not the address that the sender has for the other peer; padding;
+    coordinates, if the ping asked for them; true if the sender's wall clock was set in the last
+    minutes; and what it showed then.
     """
 
     KIND: ClassVar[int] = 1

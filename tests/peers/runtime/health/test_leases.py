@@ -1,6 +1,7 @@
 """A lease does not outlive its checks, wherever its heartbeats go and whatever its owner does."""
 
 from contextlib import suppress
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -10,7 +11,7 @@ from virtual.whole_peers import open_town, schedule_by_seed, until, vanish
 
 from gossamer.peers import NotFound, Unavailable
 from gossamer.peers.model import Registration
-from gossamer.peers.state.registry.ownership import OwnRecords
+from gossamer.peers.state.registry.ownership import OwnRecords, _own_records
 
 pytestmark = pytest.mark.long
 
@@ -206,6 +207,18 @@ async def test_checks_that_are_registered_again_survive_the_next_restart(autojum
         await trio.sleep(2 * TTL)
         assert site.other.lookup("web")
         assert site.registrations == 0
+        nursery.cancel_scope.cancel()
+
+
+async def test_stored_checks_are_never_published_as_lost(autojump_clock, monkeypatch, tmp_path):
+    async with open_town() as town, trio.open_nursery() as nursery:
+        site = await open_site(town, nursery, tmp_path, restart_with_the_disk, prefers_owner=False)
+        write_tail = Mock(wraps=_own_records.write_tail)
+        monkeypatch.setattr(_own_records, "write_tail", write_tail)
+        await restart_with_the_disk(site)
+        await trio.sleep(TTL)
+        assert site.other.lookup("web")
+        assert not any(call.kwargs.get("checks_lost_at") for call in write_tail.call_args_list)
         nursery.cancel_scope.cancel()
 
 

@@ -63,6 +63,7 @@ REGRESSIONS = {
     "a deregistration ends an override in a cut": (74178, "partial reseed", "--subjects plain-2"),
     "the first clock after a pause is a new one": (180121, "rolling kill freeze loss", ""),
     "an owner stops just after its standby's lease ends": (183027, "partial rolling", ""),
+    "a takeover shortens an edited lease": (93035, "partial replace suspend", ""),
 }
 
 

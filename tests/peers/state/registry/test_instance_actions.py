@@ -668,6 +668,25 @@ def test_a_lease_that_is_taken_from_a_silent_owner_counts_from_its_heartbeat():
     assert bench.now == 65
 
 
+@pytest.mark.parametrize("own_at", [2, 9, 18])
+@pytest.mark.parametrize("forwarded_again", [False, True])
+def test_a_takeover_counts_from_the_latest_heartbeat_here(own_at, forwarded_again):
+    """Two edits move the lease here and back, while a forwarded heartbeat is unanswered."""
+    bench = _with(a=record(ttl=60))
+    bench.heartbeat()
+    bench.edit(weight=2)
+    bench.run(own_at)
+    bench.heartbeat()
+    bench.put("a", record(own_at, ttl=60, weight=3))
+    bench.run(1)
+    if forwarded_again:
+        bench.heartbeat()
+    bench.seconds_until(lambda: bench.count("taken_over"))
+    bench.withdraw("a", record())
+    bench.seconds_until(lambda: bench.mine() is None)
+    assert bench.now == own_at + forwarded_again + 60
+
+
 OBSTACLES = {
     "acknowledged": lambda bench: bench.handle(RenewalsHeard("a", (mark_of(ONE),))),
     "ended": lambda bench: bench.withdraw("a", record()),

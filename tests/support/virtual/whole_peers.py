@@ -50,6 +50,11 @@ class Town:
         settings.setdefault("join", () if number == 1 else (f"10.0.0.1:{PORT}",))
         return await self._mesh.start(ip=ip or f"10.0.0.{number}", **settings)
 
+    def skew_new_clocks(self, seconds: float) -> None:
+        """Put the wall clocks of the peers that start from now on ahead by `seconds`."""
+        earlier = self._mesh._wall
+        self._mesh._wall = lambda: earlier() + seconds
+
     async def start_many(self, count: int) -> list[Peer]:
         """Start peers 1 to `count`, and return them once each lists all others."""
         peers = [await self.start(number) for number in range(1, count + 1)]

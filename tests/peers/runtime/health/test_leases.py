@@ -1,13 +1,14 @@
 """A lease does not outlive its checks, wherever its heartbeats go and whatever its owner does."""
 
 from contextlib import suppress
+from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
 import trio
 from real.needed import outside_ci, sampled
 from virtual.checked_servers import PORT, QueueingServer
-from virtual.whole_peers import open_town, schedule_by_seed, until, vanish
+from virtual.whole_peers import open_town, schedule_by_seed, status, until, vanish
 
 from gossamer.peers import NotFound, Unavailable
 from gossamer.peers.model import Registration
@@ -234,6 +235,29 @@ async def test_an_outdated_disk_does_not_hide_lost_checks(autojump_clock, tmp_pa
         await town.start(2, data_dir=tmp_path / "old")
         await trio.sleep(1)
         assert other.knows("web")
+        with pytest.raises(NotFound, match="lost its checks"):
+            other.heartbeat("web", "w")
+
+
+@pytest.mark.parametrize("skew", [-5, 0, 5])
+async def test_a_corrected_clock_does_not_hide_lost_checks(autojump_clock, tmp_path, skew):
+    """The owner starts alone, and takes the mesh's time after it has published the loss."""
+    async with open_town() as town:
+        other, owner = await town.start(1), await town.start(2)
+        owner.register_or_replace(replace(WEB, ttl=90))
+        await trio.sleep(2)
+        await owner.leave()
+        owner = await town.start(2, data_dir=tmp_path)
+        await trio.sleep(2)
+        await owner.leave()
+        await trio.sleep(10)  # a disk from the future restores no lease
+        town.skew_new_clocks(skew)
+        town.network.fabric.cut(["10.0.0.1"], ["10.0.0.2"])
+        await town.start(2, data_dir=tmp_path, join=())
+        await trio.sleep(20)
+        town.network.fabric.heal()
+        await until(lambda: status(other, "p2") == "alive", 40)
+        await trio.sleep(3)
         with pytest.raises(NotFound, match="lost its checks"):
             other.heartbeat("web", "w")
 

@@ -116,6 +116,15 @@ def own_records(kept: StoredState, name: str) -> dict[str, bytes]:
     return records
 
 
+# The bytes can differ, since the record of a restored lease says how old it is and what it lacks.
+def _have_same_stamp(first: bytes | None, second: bytes | None) -> bool:
+    if first is None or second is None:
+        return False
+    with suppress(RecordRefused, RecordUnknown):
+        return decode_record(first).stamp == decode_record(second).stamp
+    return False
+
+
 def unplaced_age(kept: StoredState, age: float) -> float:
     """Return the age of the oldest keys in a file whose last life ended `age` seconds ago."""
     part = kept.parts.get(UNPLACED)
@@ -212,11 +221,12 @@ class Definitions:
         }
 
     def restore(self, kept: StoredState) -> None:
-        """Restore the definitions of instances whose records are the same as in `kept`."""
+        """Restore the definitions of instances whose records have the same stamp as in `kept`."""
         if CHECKS in kept.parts:
             own, former = self._own, own_records(kept, self._gossip.name)
             found = kept.parts[CHECKS].records
-            self._change([(key, found[key]) for key in found if own.get(key) == former.get(key, 0)])
+            same = (key for key in found if _have_same_stamp(own.get(key), former.get(key)))
+            self._change([(key, found[key]) for key in same])
             self.returned()
 
     def keep(self, service: str, id: str, document: bytes | None) -> None:

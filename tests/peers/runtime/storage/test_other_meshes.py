@@ -339,6 +339,28 @@ async def test_checks_return_from_an_earlier_mesh(
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("stop", [Peer.leave, _stop])
+@pytest.mark.parametrize("check", [{"ttl": 900}, {"tcp": "10.0.1.1:1", "interval": 900}])
+async def test_a_lease_returns_from_an_earlier_mesh_with_its_checks(
+    autojump_clock, tmp_path, stop, check
+):
+    shop = Registration(service="shop", port=1, id="s", source="http", ttl=600, checks=[check])
+    async with open_town() as town:
+        other, _ = await town.start(1), await _staging(town)
+        for life, join in enumerate((PRODUCTION, STAGING)):
+            peer = await town.start(4, data_dir=tmp_path, join=(join,))
+            if life == 0:
+                peer.register_or_replace(shop)
+            await trio.sleep(3)
+            await stop(peer)
+        owner = await town.start(4, data_dir=tmp_path, join=(PRODUCTION,))
+        await trio.sleep(0.5)  # less than the time to a periodic turn
+        for peer in (other, owner):
+            peer.heartbeat("shop", "s")  # it raises `NotFound` if the checks are lost
+            assert peer.find("shop", "s").checks
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("waits", [pytest.param(False, marks=outside_ci), True])
 async def test_a_copy_that_was_elsewhere_brings_back_nothing_that_has_ended(
     autojump_clock: MockClock, tmp_path: Path, waits: bool

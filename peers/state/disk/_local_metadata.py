@@ -116,7 +116,6 @@ def own_records(kept: StoredState, name: str) -> dict[str, bytes]:
     return records
 
 
-# The bytes can differ, since the record of a restored lease says how old it is and what it lacks.
 def _have_same_stamp(first: bytes | None, second: bytes | None) -> bool:
     if first is None or second is None:
         return False
@@ -221,11 +220,16 @@ class Definitions:
         }
 
     def restore(self, kept: StoredState) -> None:
-        """Restore the definitions of instances whose records have the same stamp as in `kept`."""
+        """Restore the missing definitions of instances that have the same stamp as in `kept`.
+
+        The bytes can differ, since a restored lease says how old it is and what it lacks.
+        """
         if CHECKS in kept.parts:
             own, former = self._own, own_records(kept, self._gossip.name)
             found = kept.parts[CHECKS].records
-            same = (key for key in found if _have_same_stamp(own.get(key), former.get(key)))
+            # A registration that changes only the parameters of a check keeps the stamp too.
+            missing = sorted(found.keys() - self.part.records.keys())
+            same = [key for key in missing if _have_same_stamp(own.get(key), former.get(key))]
             self._change([(key, found[key]) for key in same])
             self.returned()
 

@@ -338,26 +338,52 @@ async def test_checks_return_from_an_earlier_mesh(
             await _stop(peer)
 
 
+def _lease(check):
+    return Registration(
+        service="shop", port=1, id="s", source="http", ttl=600, status="UP", checks=[check]
+    )
+
+
+async def _return_with_a_lease(town, disk, stop, check):
+    """Return a peer that has registered a lease in production, and was then in staging."""
+    await _staging(town)
+    for join in (PRODUCTION, STAGING):
+        peer = await town.start(4, data_dir=disk, join=(join,))
+        if join == PRODUCTION:
+            peer.register_or_replace(_lease(check))
+        await trio.sleep(3)
+        await stop(peer)
+    return await town.start(4, data_dir=disk, join=(PRODUCTION,))
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("stop", [Peer.leave, _stop])
 @pytest.mark.parametrize("check", [{"ttl": 900}, {"tcp": "10.0.1.1:1", "interval": 900}])
 async def test_a_lease_returns_from_an_earlier_mesh_with_its_checks(
     autojump_clock, tmp_path, stop, check
 ):
-    shop = Registration(service="shop", port=1, id="s", source="http", ttl=600, checks=[check])
     async with open_town() as town:
-        other, _ = await town.start(1), await _staging(town)
-        for life, join in enumerate((PRODUCTION, STAGING)):
-            peer = await town.start(4, data_dir=tmp_path, join=(join,))
-            if life == 0:
-                peer.register_or_replace(shop)
-            await trio.sleep(3)
-            await stop(peer)
-        owner = await town.start(4, data_dir=tmp_path, join=(PRODUCTION,))
+        other = await town.start(1)
+        owner = await _return_with_a_lease(town, tmp_path, stop, check)
         await trio.sleep(0.5)  # less than the time to a periodic turn
         for peer in (other, owner):
             peer.heartbeat("shop", "s")  # it raises `NotFound` if the checks are lost
             assert peer.find("shop", "s").checks
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("stop", [Peer.leave, _stop])
+@pytest.mark.parametrize("delay", [0, 0.02, 0.04, 0.2])
+async def test_checks_from_an_earlier_mesh_replace_no_new_ones(
+    autojump_clock, tmp_path, stop, delay
+):
+    async with open_town() as town:
+        await town.start(1)
+        owner = await _return_with_a_lease(town, tmp_path, stop, {"ttl": 900})
+        await trio.sleep(delay)
+        owner.register_or_replace(_lease({"ttl": 30}))
+        assert owner.find("shop", "s").status == "UP"
+        await until(lambda: owner.find("shop", "s").status == "DOWN", 31)
 
 
 @pytest.mark.long

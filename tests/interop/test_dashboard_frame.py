@@ -93,6 +93,7 @@ def test_a_phone_has_the_views_in_a_menu(page: Page, site: str) -> None:
     """The header is one row, and a long name does not widen the page."""
     page.set_viewport_size({"width": 320, "height": 640})
     page.goto(f"{site}/#/services")
+    expect(page.locator("main h1")).to_be_visible()
     page.get_by_role("button", name="Services").click()
     assert not violations(page)
     page.get_by_role("link", name="KV store").click()

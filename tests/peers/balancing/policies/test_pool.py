@@ -139,6 +139,14 @@ def test_unverified_instances_are_called_last() -> None:
     assert balanced.begin_call(found, 0.0, barred=["1", "2"]).instance.port == 3
 
 
+@pytest.mark.parametrize(("failures", "port"), [(4, 1), (5, 2)])
+def test_an_unverified_instance_replaces_a_blocked_one(failures: int, port: int) -> None:
+    balanced, found = pool(), lookup(instance(1), instance(2, verified=False))
+    for _ in range(failures):
+        balanced.give(balanced.begin_call(found, 0.0), 0.0, 0.0, False)
+    assert balanced.begin_call(found, 0.0).instance.port == port
+
+
 def test_the_own_zone_comes_first_and_passes_on_what_it_cannot_do() -> None:
     """The own zone gets all calls while it has the capacity.
 
@@ -221,6 +229,7 @@ class Calls(RuleBasedStateMachine):
         self.found = lookup(*self.shown.values())
         self.now = 0.0
         self.running: list[Target] = []
+        self.failures = Counter[int]()
 
     @rule(port=st.integers(1, 6), weight=st.integers(0, 3), verified=st.booleans())
     def show(self, port: int, weight: int, verified: bool) -> None:
@@ -237,10 +246,10 @@ class Calls(RuleBasedStateMachine):
 
     @rule(key=st.sampled_from([None, "a"]))
     def begin(self, key: str | None) -> None:
-        """Begin a call: it goes to a present instance."""
+        """Begin a call: it goes to a verified instance, unless failures may have blocked all."""
         target = self.pool.begin_call(self.found, self.now, key)
         assert target.instance in self.found
-        if any(each.verified for each in self.found):
+        if any(each.verified and self.failures[each.port] < 5 for each in self.found):
             assert target.instance.verified
         self.running.append(target)
 
@@ -248,7 +257,9 @@ class Calls(RuleBasedStateMachine):
     @rule(succeeded=st.sampled_from([True, False, False, None]), seconds=st.floats(0, 10))
     def end(self, succeeded: bool | None, seconds: float) -> None:
         self.now += seconds
-        self.pool.give(self.running.pop(0), self.now, seconds, succeeded)
+        target = self.running.pop(0)
+        self.failures[target.instance.port] += succeeded is False
+        self.pool.give(target, self.now, seconds, succeeded)
 
     @invariant()
     def holds(self) -> None:

@@ -1,6 +1,7 @@
 """The services of an owner that restarts behind a partition stay listed while that heals."""
 
 import random
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -18,10 +19,17 @@ async def _note_gaps(peer: Peer, service: str, gaps: set[tuple[str, str]]) -> No
             gaps.add((peer.name, service))
 
 
+async def _keep_writing(peer: Peer) -> None:
+    for port in range(1, 200):
+        peer.register("busy", id="one", port=port)
+        await trio.sleep(0.05)
+
+
 async def _gaps_at_healing(seed: int, disks: Path) -> set[tuple[str, str]]:
     """Return each peer and service with an empty lookup."""
     rng, gaps = random.Random(seed), set()
-    numbers, side = range(1, 7), rng.choice([2, 3])
+    size, side = rng.choice([(6, 2), (6, 3), (10, 6)])
+    numbers = range(1, size + 1)
     async with open_town(seed) as town, trio.open_nursery() as nursery:
         peers = {each: await town.start(each, data_dir=disks / str(each)) for each in numbers}
         restarting = rng.sample(numbers[side:], rng.randint(1, 2))
@@ -35,7 +43,8 @@ async def _gaps_at_healing(seed: int, disks: Path) -> set[tuple[str, str]]:
 
         hosts = [f"10.0.0.{each}" for each in numbers]
         town.network.cut(hosts[:side], hosts[side:])
-        await until(lambda: all(status(peers[1], f"p{x}") == "dead" for x in numbers[side:]), 90)
+        pairs = list(product(numbers[:side], numbers[side:]))
+        await until(lambda: all(status(peers[x], f"p{y}") == "dead" for x, y in pairs), 120)
         ids = {each: rng.choice(["first", "second"]) for each in restarting}
         for each in restarting:
             if rng.random() < 0.5:
@@ -47,6 +56,8 @@ async def _gaps_at_healing(seed: int, disks: Path) -> set[tuple[str, str]]:
             peers[each].register(f"s{each}", id=ids[each], port=80)
         await trio.sleep(rng.uniform(5, 30))
 
+        # Among ten peers, a write can arrive before the update about its member.
+        nursery.start_soon(_keep_writing, peers[restarting[0]])
         town.network.heal()
         await until(lambda: all(alive(peer) == len(peers) for peer in peers.values()), 60)
         await trio.sleep(15)

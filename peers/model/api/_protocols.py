@@ -390,8 +390,8 @@ class Changing(Protocol):
     ) -> None:
         """Report the result of a check with a `ttl`: `passing`, `warning` or `critical`.
 
-        Only the peer at which the instance is registered accepts it. Raises `BadInput` or
-        `NotFound`.
+        Only the peer at which the instance is registered accepts it. Raises `BadInput`, `NotFound`,
+        or `Unavailable` if the peer is leaving.
         """
         ...
 

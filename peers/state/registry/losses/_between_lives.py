@@ -57,9 +57,10 @@ class OwnersBetweenLives:
         self.deadline = min(self._waits_until.values(), default=inf)
 
     def _is_between(self, name: str) -> bool:
-        """Whether the member and the part are of two lives, of which the later one may run."""
+        """Whether the member and the part differ in epoch, and the later life may still run."""
         member, part = self._mesh.members.get(name), self._mesh.parts.get(name)
         if member is None or part is None or member.epoch == part.epoch:
             return False
         has_stopped = member.definite or member.status is Status.LEFT
+        # The end of the earlier life says nothing about the later one.
         return member.epoch < part.epoch or not has_stopped

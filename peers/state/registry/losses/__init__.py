@@ -10,7 +10,7 @@
 
     _self_preservation  when a mass loss begins and ends
     _mass_loss          accepted losses, and the preserved instances
-    _between_lives      preserves an owner that has restarted, until its new life is known
+    _undecided_owners   keeps an absent owner's services while facts about it are arriving
     _cut_off            the rule of `loss`
     _seats              the members as that rule counts them
     _loss_mark          applies the rule, and shares its census
@@ -20,7 +20,6 @@
     _settled_deaths     the deaths that raise no alarm
 """
 
-from ._between_lives import OwnersBetweenLives as OwnersBetweenLives
 from ._failed_instances import FailedInstances as FailedInstances
 from ._loss_mark import LossMark as LossMark
 from ._loss_reports import LossReports as LossReports
@@ -29,3 +28,4 @@ from ._mass_loss import AcceptedLosses as AcceptedLosses, PreservedInstances as 
 from ._seats import SeatReader as SeatReader
 from ._self_preservation import SelfPreservation as SelfPreservation
 from ._settled_deaths import SettledDeaths as SettledDeaths
+from ._undecided_owners import UndecidedOwners as UndecidedOwners

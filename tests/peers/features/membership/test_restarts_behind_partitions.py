@@ -1,4 +1,4 @@
-"""The services of an owner that restarts behind a partition stay listed while that heals."""
+"""Preserved services stay listed at each instant when peers restart in a partition."""
 
 import random
 from itertools import product
@@ -17,6 +17,14 @@ async def _note_gaps(peer: Peer, service: str, gaps: set[tuple[str, str]]) -> No
     async for found in peer.watch(service):
         if not found:
             gaps.add((peer.name, service))
+
+
+async def _stop(peer: Peer, rng: random.Random) -> None:
+    if rng.random() < 0.5:
+        await peer.leave()
+    else:
+        peer.abort()
+        await peer.left()
 
 
 async def _keep_writing(peer: Peer) -> None:
@@ -47,11 +55,7 @@ async def _gaps_at_healing(seed: int, disks: Path) -> set[tuple[str, str]]:
         await until(lambda: all(status(peers[x], f"p{y}") == "dead" for x, y in pairs), 120)
         ids = {each: rng.choice(["first", "second"]) for each in restarting}
         for each in restarting:
-            if rng.random() < 0.5:
-                await peers[each].leave()
-            else:
-                peers[each].abort()
-                await peers[each].left()
+            await _stop(peers[each], rng)
             peers[each] = await town.start(each, data_dir=disks / str(each))
             peers[each].register(f"s{each}", id=ids[each], port=80)
         await trio.sleep(rng.uniform(5, 30))
@@ -69,3 +73,38 @@ async def _gaps_at_healing(seed: int, disks: Path) -> set[tuple[str, str]]:
 @pytest.mark.parametrize("seed", range(20))
 def test_no_lookup_is_empty_while_the_partition_heals(seed: int, tmp_path: Path) -> None:
     assert run_seeded(seed, _gaps_at_healing, seed, tmp_path) == set()
+
+
+async def _gaps_at_restart(seed: int, disks: Path) -> set[tuple[str, str]]:
+    """Return the services behind a partition that a restarted peer has missed at some time."""
+    rng, gaps = random.Random(seed), set()
+    size, side = rng.choice([(5, 2), (6, 3), (10, 6)])
+    numbers, hosts = range(1, size + 1), [f"10.0.0.{each + 1}" for each in range(size)]
+    async with open_town(seed) as town, trio.open_nursery() as nursery:
+
+        async def start(number: int) -> Peer:
+            return await town.start(
+                number, data_dir=disks / str(number), join=[hosts[0], hosts[-1]]
+            )
+
+        peers = {each: await start(each) for each in numbers}
+        here, there = numbers[:side], numbers[side:]
+        for each in there:
+            peers[each].register(f"s{each}", id="one", port=80)
+            await until(lambda each=each: all_see(peers.values(), f"s{each}", "one"), 10)
+        await trio.sleep(5)
+        town.network.cut(hosts[:side], hosts[side:])
+        await trio.sleep(rng.uniform(40, 80))
+        restarting = rng.choice(here)
+        await _stop(peers[restarting], rng)
+        peer = await start(restarting)
+        for each in there:
+            nursery.start_soon(_note_gaps, peer, f"s{each}", gaps)
+        await trio.sleep(20)
+        nursery.cancel_scope.cancel()
+    return gaps
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_no_lookup_is_empty_while_a_restarted_peer_joins(seed: int, tmp_path: Path) -> None:
+    assert run_seeded(seed, _gaps_at_restart, seed, tmp_path) == set()

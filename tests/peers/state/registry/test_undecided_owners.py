@@ -1,9 +1,9 @@
-"""A preserved owner has restarted, and only its member update or only its new part has arrived."""
+"""An absent owner's services stay listed until the other half of the facts about it is here."""
 
 import pytest
-from virtual.scripted_core import ScriptedPeer, encoded, ms, record
+from virtual.scripted_core import ScriptedPeer, encoded, member_from_disk, ms, record
 
-from gossamer.gossip import MemberFailed, MemberReturned, OwnerState, Status
+from gossamer.gossip import Joined, MemberFailed, MemberJoined, MemberReturned, OwnerState, Status
 
 NEW_EPOCH = ms(110)
 OTHER = "orders", "other"
@@ -82,4 +82,23 @@ def test_an_accepted_loss_does_not_return(first, service):
     peer = lose("a", "b")
     peer.registry.accept_loss(service, peer.now)
     first(peer)
+    assert not listed(peer)
+
+
+@pytest.mark.parametrize(
+    ("is_on_disk", "definite", "is_listed"),
+    [(True, False, True), (True, True, False), (False, False, False)],
+)
+def test_a_silent_owner_from_the_disk_stays_until_the_join(is_on_disk, definite, is_listed):
+    peer = ScriptedPeer()
+    peer.joined = False
+    if is_on_disk:
+        peer.members["d"] = member_from_disk("d")
+    else:
+        peer.add("d")
+    peer.put("d", record())
+    peer.emit(MemberJoined(peer.add("d", Status.DEAD, definite=definite)))
+    assert bool(listed(peer)) == is_listed
+    peer.joined = True
+    peer.emit(Joined(3, 0))
     assert not listed(peer)

@@ -89,7 +89,8 @@ def test_an_accepted_loss_does_not_return(first, service):
     ("is_on_disk", "definite", "is_listed"),
     [(True, False, True), (True, True, False), (False, False, False)],
 )
-def test_a_silent_owner_from_the_disk_stays_until_the_join(is_on_disk, definite, is_listed):
+@pytest.mark.parametrize("epoch", [ms(0), NEW_EPOCH])
+def test_a_silent_owner_from_the_disk_stays_until_the_join(is_on_disk, definite, is_listed, epoch):
     peer = ScriptedPeer()
     peer.joined = False
     if is_on_disk:
@@ -97,7 +98,7 @@ def test_a_silent_owner_from_the_disk_stays_until_the_join(is_on_disk, definite,
     else:
         peer.add("d")
     peer.put("d", record())
-    peer.emit(MemberJoined(peer.add("d", Status.DEAD, definite=definite)))
+    peer.emit(MemberJoined(peer.add("d", Status.DEAD, epoch=epoch, definite=definite)))
     assert bool(listed(peer)) == is_listed
     peer.joined = True
     peer.emit(Joined(3, 0))

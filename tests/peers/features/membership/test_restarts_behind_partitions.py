@@ -39,25 +39,27 @@ async def _gaps_at_healing(seed: int, disks: Path) -> set[tuple[str, str]]:
     size, side = rng.choice([(6, 2), (6, 3), (10, 6)])
     numbers = range(1, size + 1)
     async with open_town(seed) as town, trio.open_nursery() as nursery:
-        peers = {each: await town.start(each, data_dir=disks / str(each)) for each in numbers}
+        peers = {
+            number: await town.start(number, data_dir=disks / str(number)) for number in numbers
+        }
         restarting = rng.sample(numbers[side:], rng.randint(1, 2))
-        for each in restarting:
-            peers[each].register(f"s{each}", id="first", port=80)
-            await until(lambda each=each: all_see(peers.values(), f"s{each}", "first"), 10)
+        for number in restarting:
+            peers[number].register(f"s{number}", id="first", port=80)
+            await until(lambda number=number: all_see(peers.values(), f"s{number}", "first"), 10)
         await trio.sleep(5)
         for here in numbers[:side]:
-            for each in restarting:
-                nursery.start_soon(_note_gaps, peers[here], f"s{each}", gaps)
+            for number in restarting:
+                nursery.start_soon(_note_gaps, peers[here], f"s{number}", gaps)
 
-        hosts = [f"10.0.0.{each}" for each in numbers]
+        hosts = [f"10.0.0.{number}" for number in numbers]
         town.network.cut(hosts[:side], hosts[side:])
         pairs = list(product(numbers[:side], numbers[side:]))
         await until(lambda: all(status(peers[x], f"p{y}") == "dead" for x, y in pairs), 120)
-        ids = {each: rng.choice(["first", "second"]) for each in restarting}
-        for each in restarting:
-            await _stop(peers[each], rng)
-            peers[each] = await town.start(each, data_dir=disks / str(each))
-            peers[each].register(f"s{each}", id=ids[each], port=80)
+        ids = {number: rng.choice(["first", "second"]) for number in restarting}
+        for number in restarting:
+            await _stop(peers[number], rng)
+            peers[number] = await town.start(number, data_dir=disks / str(number))
+            peers[number].register(f"s{number}", id=ids[number], port=80)
         await trio.sleep(rng.uniform(5, 30))
 
         # Among ten peers, a write can arrive before the update about its member.
@@ -65,7 +67,7 @@ async def _gaps_at_healing(seed: int, disks: Path) -> set[tuple[str, str]]:
         town.network.heal()
         await until(lambda: all(alive(peer) == len(peers) for peer in peers.values()), 60)
         await trio.sleep(15)
-        assert all(all_see(peers.values(), f"s{each}", ids[each]) for each in restarting)
+        assert all(all_see(peers.values(), f"s{number}", ids[number]) for number in restarting)
         nursery.cancel_scope.cancel()
     return gaps
 
@@ -79,7 +81,7 @@ async def _gaps_at_restart(seed: int, disks: Path) -> set[tuple[str, str]]:
     """Return the services behind a partition that a restarted peer has missed at some time."""
     rng, gaps = random.Random(seed), set()
     size, side = rng.choice([(5, 2), (6, 3), (10, 6)])
-    numbers, hosts = range(1, size + 1), [f"10.0.0.{each + 1}" for each in range(size)]
+    numbers, hosts = range(1, size + 1), [f"10.0.0.{number + 1}" for number in range(size)]
     async with open_town(seed) as town, trio.open_nursery() as nursery:
 
         async def start(number: int) -> Peer:
@@ -87,19 +89,19 @@ async def _gaps_at_restart(seed: int, disks: Path) -> set[tuple[str, str]]:
                 number, data_dir=disks / str(number), join=[hosts[0], hosts[-1]]
             )
 
-        peers = {each: await start(each) for each in numbers}
+        peers = {number: await start(number) for number in numbers}
         here, there = numbers[:side], numbers[side:]
-        for each in there:
-            peers[each].register(f"s{each}", id="one", port=80)
-            await until(lambda each=each: all_see(peers.values(), f"s{each}", "one"), 10)
+        for number in there:
+            peers[number].register(f"s{number}", id="one", port=80)
+            await until(lambda number=number: all_see(peers.values(), f"s{number}", "one"), 10)
         await trio.sleep(5)
         town.network.cut(hosts[:side], hosts[side:])
         await trio.sleep(rng.uniform(40, 80))
         restarting = rng.choice(here)
         await _stop(peers[restarting], rng)
         peer = await start(restarting)
-        for each in there:
-            nursery.start_soon(_note_gaps, peer, f"s{each}", gaps)
+        for number in there:
+            nursery.start_soon(_note_gaps, peer, f"s{number}", gaps)
         await trio.sleep(20)
         nursery.cancel_scope.cancel()
     return gaps

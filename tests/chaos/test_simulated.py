@@ -64,6 +64,7 @@ REGRESSIONS = {
     "the first clock after a pause is a new one": (180121, "rolling kill freeze loss", ""),
     "an owner stops just after its standby's lease ends": (183027, "partial rolling", ""),
     "a takeover shortens an edited lease": (93035, "partial replace suspend", ""),
+    "an expired lease is missing for 37 ms": (97241, "reseed", ""),
 }
 
 

@@ -11,6 +11,7 @@ from random import Random
 from tests.chaos.checker import DRAINING
 from tests.chaos.clients import SERVICES, Service, Writer
 from tests.chaos.history import Action, Answer, Request, Subject
+from tests.chaos.hosts import Peer
 from tests.chaos.interfaces import REFUSED
 
 from gossamer.peers.model import DRAIN_KEYS, Drain
@@ -108,20 +109,40 @@ class SimulatedClients:
         for subject, rate in _KEYS.items():
             if subject.name in plan.subjects:
                 site.spawn(SimulatedWriter(self, subject, rate).task())
-        site.spawn(self._watch())
+        site.spawn(_Reader(site).task())
 
-    def _watch(self) -> Iterator[float]:
-        versions: dict[SimulatedHost, object] = {}
+
+class _Reader:
+    """Records what the peers show: after each change of an instance, and at short intervals."""
+
+    def __init__(self, site: SimulatedSite) -> None:
+        self._site = site
+        self._versions: dict[SimulatedHost, object] = {}
+        self._followed: dict[SimulatedHost, Peer] = {}
+
+    def task(self) -> Iterator[float]:
         while True:
             yield _READ_INTERVAL
-            for host in self.site.hosts:
-                registry = host.registry
-                version = registry.index_of(None), host.store.index, registry.reasons
-                # A read each second finds what should have expired.
-                version += (host.peer, int(self.site.mesh.now))
-                if host.is_responsive and version != versions.get(host):
-                    versions[host] = version
-                    self.history.answers += read(self.site, host)
+            for host in self._site.hosts:
+                self._follow(host)
+                self._read_if_changed(host)
+
+    def _follow(self, host: SimulatedHost) -> None:
+        if self._followed.get(host) is host.peer:
+            return
+        self._followed[host], clock = host.peer, self._site.mesh.clock
+        # No caller sees a peer in the middle of its turn, so the read follows the turn.
+        host.registry.subscribe(
+            SERVICE, lambda _: clock.call_at(clock.now, self._read_if_changed, host)
+        )
+
+    def _read_if_changed(self, host: SimulatedHost) -> None:
+        version = host.registry.index_of(None), host.store.index, host.registry.reasons
+        # A read each second finds what should have expired.
+        version += (host.peer, int(self._site.mesh.now))
+        if host.is_responsive and version != self._versions.get(host):
+            self._versions[host] = version
+            self._site.history.answers += read(self._site, host)
 
 
 class _Simulated:

@@ -165,7 +165,8 @@ def _roll_without_the_api(site):
     throughout(lambda: set(old) < set(site.kubelet.pods(REPLICAS)), SETTLE)
     site.kubelet.cut_off(lambda _: False)
     site.await_rollout(f"deployment/{REPLICAS}")
-    assert not set(old) & set(site.kubelet.pods(REPLICAS))
+    # The kubelet sees a deletion only at its next poll of the API.
+    eventually(lambda: set(old).isdisjoint(site.kubelet.pods(REPLICAS)), LIMIT)
 
 
 def _evict_and_delete_all(site):

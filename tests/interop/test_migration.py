@@ -107,7 +107,8 @@ def test_services_move_from_eureka_servers_to_peers(peers: Peers, programs: Prog
     settings = documented([*ports], mesh)
     programs.service("orders", [], settings)
     stock = programs.service("stock", [], settings)
-    patience = ("--interval", "1", "--keep", "10")
+    # A Java client can spend a whole heartbeat on the stopped servers, and move only at the next.
+    patience = ("--interval", "1", "--keep", "20")
     follower = spawn("import", ",".join(old), *patience, "--http", mesh[0].http)
     try:
         stock.await_ready("/call/orders")

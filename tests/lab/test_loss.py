@@ -21,6 +21,8 @@ def start_mesh(hosts):
 def assert_stay_marked(peers, alive):
     """The mark of failing probes ends five seconds after the last death."""
     everywhere(peers, lambda peer: len(peer.members("alive", "suspect")) == alive, 90)
+    # A peer whose last probes mostly went to lost members reports `isolated` in place of `loss`.
+    everywhere(peers, lambda peer: "isolated" not in peer.reasons(), 60)
     throughout(lambda: all("loss" in peer.reasons() for peer in peers), 15)
 
 

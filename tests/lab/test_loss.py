@@ -3,7 +3,7 @@
 import pytest
 from real.namespaces import needs_namespaces
 from real.needed import outside_ci
-from real.processes import everywhere, throughout
+from real.processes import eventually, everywhere, throughout
 
 pytestmark = [*needs_namespaces(), pytest.mark.long, outside_ci]
 
@@ -18,11 +18,17 @@ def start_mesh(hosts):
     return peers
 
 
+def all_report_loss(peers):
+    """Fail if a peer is unmarked; `isolated` replaces `loss` while most of its probes fail."""
+    marks = [{"loss", "isolated"}.intersection(peer.reasons()) for peer in peers]
+    assert all(marks), marks
+    return all("loss" in codes for codes in marks)
+
+
 def assert_stay_marked(peers, alive):
     """The mark of failing probes ends five seconds after the last death."""
     everywhere(peers, lambda peer: len(peer.members("alive", "suspect")) == alive, 90)
-    # A peer whose last probes mostly went to lost members reports `isolated` in place of `loss`.
-    everywhere(peers, lambda peer: "isolated" not in peer.reasons(), 60)
+    eventually(lambda: all_report_loss(peers), 60)
     throughout(lambda: all("loss" in peer.reasons() for peer in peers), 15)
 
 

@@ -43,7 +43,7 @@ Example: docs/explanation/rules-by-example.md#self-preservation
 """
 
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Container, Iterable
 from dataclasses import field
 from hashlib import sha256
 from math import ceil, inf
@@ -247,10 +247,17 @@ class SelfPreservation:
             self._recent += 1
             self._counted += 1
 
-    def inherit(self, members: Collection[Member], now: float, *, is_cut_off: bool) -> list[str]:
+    def inherit(
+        self,
+        members: Collection[Member],
+        now: float,
+        *,
+        cut_off_since: float,
+        settled: Container[Member],
+    ) -> list[str]:
         """Preserve members that were dead before this peer joined, as if it had seen their deaths.
 
-        Returns their names.
+        Returns their names. `cut_off_since` is infinite if this peer is not cut off.
         """
         config = self._config
         gone = sorted((x for x in members if not x.status.living), key=lambda each: each.since)
@@ -259,11 +266,11 @@ class SelfPreservation:
             replay.lived(each.name, -inf, each.zone)
         for each in gone:
             replay.failed(each.name, each.definite or each.status is Status.LEFT, each.since)
-            replay.set_mesh_doubt(is_cut_off, each.since)
+            replay.set_mesh_doubt(each.since >= cut_off_since, each.since)
         replay.tick(now)
         replay.evaluate_losses()
         kept = {*replay.kept} - self._missing.keys()
-        lost = [each for each in gone if each.name in kept]
+        lost = [each for each in gone if each.name in kept and each not in settled]
         self._note_event(now)
         self._holds_until = -inf
         for each in lost:

@@ -6,7 +6,8 @@ A death is settled if
 - a live member has had its address since; or
 - its loss was accepted, by an operator or because the seeds show that the member is gone.
 
-This changes only what is reported, `loss` included: the quorum and healing still need the dead.
+This changes what is reported, `loss` included, and no peer inherits the preservation of such a
+member. The quorum and healing still need the dead.
 
 A peer that joins later has not seen these causes. So the reporters of _loss_reports.py publish
 all such deaths, and any other peer those that it has accepted. A page is `[FORM, marks]`, with

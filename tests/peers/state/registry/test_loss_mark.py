@@ -252,6 +252,23 @@ def test_the_main_side_needs_half_of_the_census(members, story, has_half):
     assert (peer.mark.reason is not None, peer.has_half) == (True, has_half)
 
 
+@pytest.mark.parametrize(
+    ("story", "seconds_ago"),
+    [
+        ("die:a", -inf),
+        ("die:abc wait:5", 5),
+        ("die:a wait:16 die:bc", 0),
+        ("die:a wait:15 die:b wait:15 die:c", 30),
+        ("die:abc wait:100 die:d", 100),
+        ("die:abc live:abc", -inf),
+        ("dead:abc greet:3", inf),
+    ],
+)
+def test_a_loss_begins_with_the_first_death_of_its_series(story, seconds_ago):
+    peer = Peer("abcde", story)
+    assert peer.core.now - peer.mark.since == seconds_ago
+
+
 def test_a_replacement_that_joins_before_the_deaths_counts_itself_as_new():
     peer = Peer("")
     peer.core.own_update = about("me", epoch=ms(peer.core.now)).encode()

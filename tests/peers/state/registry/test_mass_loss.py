@@ -214,6 +214,19 @@ def test_a_newcomer_that_may_be_cut_off_preserves_what_its_seed_does(is_accepted
     assert mesh["d"].ids() == []
 
 
+@pytest.mark.long
+def test_a_newcomer_preserves_all_members_that_an_isolated_peer_declared_dead_one_by_one() -> None:
+    lost, config = "cdefghijklmn", RegistryConfig(preserve_window=1, preserve_share=1)
+    mesh = InstantMesh("a", *lost, config=config)
+    for name in lost:
+        mesh[name].register(name)
+    mesh.kill(*lost)
+    mesh.run(120.0)
+    deaths = [member.since for member in mesh["a"].gossip.members.values()]
+    assert max(deaths) - min(deaths) > 5 * config.preserve_window
+    assert sorted(mesh.start("b", seeds="a").ids()) == [*lost]
+
+
 def test_a_newcomer_does_not_preserve_the_peer_whose_address_it_has_taken() -> None:
     mesh = InstantMesh(*"abc")
     mesh["b"].register()

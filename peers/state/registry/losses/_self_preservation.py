@@ -252,12 +252,12 @@ class SelfPreservation:
         members: Collection[Member],
         now: float,
         *,
-        cut_off_since: float,
+        is_cut_off: bool,
         settled: Container[Member],
     ) -> list[str]:
         """Preserve members that were dead before this peer joined, as if it had seen their deaths.
 
-        Returns their names. `cut_off_since` is infinite if this peer is not cut off.
+        Returns their names. The `settled` ones count as missing, but are not preserved.
         """
         config = self._config
         gone = sorted((x for x in members if not x.status.living), key=lambda each: each.since)
@@ -266,7 +266,7 @@ class SelfPreservation:
             replay.lived(each.name, -inf, each.zone)
         for each in gone:
             replay.failed(each.name, each.definite or each.status is Status.LEFT, each.since)
-            replay.set_mesh_doubt(each.since >= cut_off_since, each.since)
+            replay.set_mesh_doubt(is_cut_off, each.since)
         replay.tick(now)
         replay.evaluate_losses()
         kept = {*replay.kept} - self._missing.keys()

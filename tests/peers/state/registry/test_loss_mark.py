@@ -253,20 +253,20 @@ def test_the_main_side_needs_half_of_the_census(members, story, has_half):
 
 
 @pytest.mark.parametrize(
-    ("story", "seconds_ago"),
+    ("story", "is_inherited"),
     [
-        ("die:a", -inf),
-        ("die:abc wait:5", 5),
-        ("die:a wait:16 die:bc", 0),
-        ("die:a wait:15 die:b wait:15 die:c", 30),
-        ("die:abc wait:100 die:d", 100),
-        ("die:abc live:abc", -inf),
-        ("dead:abc greet:3", inf),
+        ("die:abc", False),
+        ("greet:0 wait:1 die:abc", False),
+        ("die:abc wait:5 greet:0", True),
+        ("die:a greet:0 wait:16 die:bc", False),
+        ("die:a greet:0 wait:15 die:b wait:15 die:c", True),
+        ("die:abc greet:0 wait:100 die:d", True),
+        ("die:abc greet:0 live:abc", False),
+        ("dead:abc greet:3", True),
     ],
 )
-def test_a_loss_begins_with_the_first_death_of_its_series(story, seconds_ago):
-    peer = Peer("abcde", story)
-    assert peer.core.now - peer.mark.since == seconds_ago
+def test_a_loss_is_inherited_if_its_series_of_deaths_began_before_the_join(story, is_inherited):
+    assert Peer("abcde", story).mark.is_inherited == is_inherited
 
 
 def test_a_replacement_that_joins_before_the_deaths_counts_itself_as_new():

@@ -276,24 +276,22 @@ ALIVE = [new_member(f"alive{number}") for number in range(4)]
 
 
 @pytest.mark.parametrize(
-    ("gone", "cut_off_since", "inherited"),
+    ("gone", "is_cut_off", "inherited"),
     [
-        ([dead("b", 92), dead("a", 90), dead("c", 93)], inf, "abc"),
-        ([dead("b", 92), dead("settled", 90), dead("c", 93)], inf, "bc"),
-        ([dead("a", 90), dead("b", 92)], inf, ""),
-        ([dead("a", 90)], -inf, "a"),
-        ([dead("a", 80), dead("b", 81)], -inf, "b"),
-        ([dead("a", 85), dead("b", 92), dead("c", 95)], 95, "bc"),
-        ([dead("a", 90, definite=True), new_member("b", Status.LEFT, 90)], -inf, ""),
-        ([dead("a", 90, zone="x"), dead("b", 92, zone="x")], inf, "ab"),
+        ([dead("b", 92), dead("a", 90), dead("c", 93)], False, "abc"),
+        ([dead("b", 92), dead("settled", 90), dead("c", 93)], False, "bc"),
+        ([dead("a", 90), dead("b", 92)], False, ""),
+        ([dead("a", 90)], True, "a"),
+        ([dead("a", 80), dead("b", 81)], True, "b"),
+        ([dead("a", 90, definite=True), new_member("b", Status.LEFT, 90)], True, ""),
+        ([dead("a", 90, zone="x"), dead("b", 92, zone="x")], False, "ab"),
     ],
 )
-def test_a_newcomer_preserves_what_it_would_after_seeing_the_deaths(gone, cut_off_since, inherited):
+def test_a_newcomer_preserves_what_it_would_after_seeing_the_deaths(gone, is_cut_off, inherited):
     preservation = SelfPreservation(settings())
     preservation.place_self("", None, 99)
     preservation.evaluate_losses()
-    settled = [member for member in gone if member.name == "settled"]
-    facts = {"cut_off_since": cut_off_since, "settled": settled}
+    facts = {"is_cut_off": is_cut_off, "settled": [x for x in gone if x.name == "settled"]}
     assert preservation.inherit([*ALIVE, *gone], 100, **facts) == [*inherited]
     assert preservation.evaluate_losses() == preservation.kept == [*inherited]
     assert preservation.inherit([*ALIVE, *gone], 100, **facts) == []

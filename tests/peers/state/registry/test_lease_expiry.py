@@ -229,6 +229,22 @@ def test_a_repeat_keeps_its_order_and_its_lease_across_a_restart(ttl, edited_at,
         assert restarted.shown() is None
 
 
+@pytest.mark.parametrize(("edited_at", "weight"), [(2, 1), (4, 7)])
+def test_a_repeat_keeps_its_order_if_the_leaving_peer_breaks_a_tie(edited_at, weight):
+    bench, restarted = RegistryBench(), RegistryBench()
+    for pause in (3, 2):
+        bench.register(ttl=TTL, source="http", weight=1)
+        bench.run(pause)
+    twin = bench.mine()
+    bench.registry.prepare_leave(bench.now)
+    bench.put("a", twin)
+    assert bench.mine().stamp == twin.stamp + 1
+    restarted.run(5)
+    restarted.resume(bench.mine())
+    restarted.put("a", record(edited_at, ttl=TTL, source="http", weight=7))
+    assert restarted.shown().weight == weight
+
+
 def test_a_repeat_from_the_earlier_life_wins_over_an_earlier_removal():
     bench = RegistryBench()
     bench.resume(record(source="http", accepted=(stamp(-100), stamp(-20))))

@@ -43,7 +43,7 @@ Example: docs/explanation/rules-by-example.md#self-preservation
 """
 
 from collections import Counter
-from collections.abc import Collection, Container, Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import field
 from hashlib import sha256
 from math import ceil, inf
@@ -51,6 +51,8 @@ from typing import TypeVar
 
 from gossamer.gossip import Address, Member, Status, slotted
 from gossamer.peers.model import SMALL_SERVICE_LENGTH, RegistryConfig
+
+from ._settled_deaths import SettledDeaths
 
 K = TypeVar("K")
 
@@ -248,12 +250,7 @@ class SelfPreservation:
             self._counted += 1
 
     def inherit(
-        self,
-        members: Collection[Member],
-        now: float,
-        *,
-        is_cut_off: bool,
-        settled: Container[Member],
+        self, members: Collection[Member], now: float, *, is_cut_off: bool, settled: SettledDeaths
     ) -> list[str]:
         """Preserve members that were dead before this peer joined, as if it had seen their deaths.
 

@@ -49,3 +49,11 @@ def test_a_newcomer_preserves_each_stage_of_a_partition(starts, side):
     stages = "e, f are cut off; 70 s pass; d, e, f are cut off; 20 s pass"
     [output] = play([f"{mesh}; {stages}; {starts} restarts; 5 s pass"])
     assert output[0] == f"{side}: o1 (unverified) [loss]"
+
+
+@pytest.mark.parametrize("disks", DISKS)
+def test_a_peer_that_restarts_between_two_stages_preserves_what_the_others_do(disks):
+    mesh = f"a, b are the seeds; a, b, c, d, e, f form a mesh{disks}; f registers o1"
+    stages = "f is cut off; 15 s pass; b restarts; 15 s pass; d, e are cut off"
+    [output] = play([f"{mesh}; {stages}; 45 s pass"])
+    assert output[0] == "a, b, c, d, e: o1 (unverified) [loss]"

@@ -26,7 +26,7 @@ class Peer:
         for name in "abw":
             self.core.add(name)
         self.preservation = SelfPreservation(RegistryConfig(), "abw")
-        self.mark = LossMark(self.core, SeatReader(self.core, (), lambda _: True))
+        self.mark = LossMark(self.core, SeatReader(self.core, (), lambda _: True), 60)
         self.accepted = AcceptedLosses(self.core, self.preservation, self.mark)
         self.lose(dead)
 

@@ -31,7 +31,7 @@ class Peer:
         self.shortfall, self.vacant_hosts, self.has_half = 0, (), False
         core.warn_newcomers = self._warn_newcomers
         settled = SettledDeaths(core, is_alive_at=self._is_alive_at, is_reporter=lambda: False)
-        self.mark = LossMark(core, SeatReader(core, settled, has_instances))
+        self.mark = LossMark(core, SeatReader(core, settled, has_instances), preserve_window=60)
         self._settled = settled
         for letter in members:
             self.live(letter)
@@ -258,9 +258,10 @@ def test_the_main_side_needs_half_of_the_census(members, story, has_half):
         ("die:abc", False),
         ("greet:0 wait:1 die:abc", False),
         ("die:abc wait:5 greet:0", True),
-        ("die:a greet:0 wait:16 die:bc", False),
-        ("die:a greet:0 wait:15 die:b wait:15 die:c", True),
+        ("die:a greet:0 wait:61 die:bc", False),
+        ("die:a greet:0 wait:60 die:b wait:60 die:c", True),
         ("die:abc greet:0 wait:100 die:d", True),
+        ("die:abc wait:5 forget:abc greet:0", True),
         ("die:abc greet:0 live:abc", False),
         ("dead:abc greet:3", True),
     ],

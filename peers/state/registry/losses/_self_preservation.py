@@ -267,7 +267,7 @@ class SelfPreservation:
         replay.tick(now)
         replay.evaluate_losses()
         kept = {*replay.kept} - self._missing.keys()
-        lost = [each for each in gone if each.name in kept and each not in settled]
+        lost = [member for member in gone if member.name in kept and member not in settled]
         self._note_event(now)
         self._holds_until = -inf
         for each in lost:

@@ -95,14 +95,14 @@ MUTANTS = (
     Mutant(
         "a peer has joined when the records have arrived",
         "peers/state/registry/view/_readiness.py",
-        "if self._arrived_at < self._backlog.oldest and self.deadline == inf:",
-        "if self.is_loading and self.deadline == inf:",
+        "return self._arrived_at < self._backlog.oldest and self.deadline == inf",
+        "return self.is_loading and self.deadline == inf",
     ),
     Mutant(
         "a peer has joined before it has the keys of its earlier life",
         "peers/state/registry/view/_readiness.py",
-        "and self.deadline == inf:",
-        "and (self.deadline == inf or not self._has_disk):",
+        "and self.deadline == inf",
+        "and (self.deadline == inf or not self._has_disk)",
     ),
     Mutant(
         "a peer reads the backlog of a cut without a reason",

@@ -17,6 +17,7 @@ and ends only after that.
 """
 
 from collections.abc import Callable, Sequence
+from enum import Enum, auto
 from math import inf
 
 from gossamer.gossip import Member, Reason
@@ -38,6 +39,22 @@ _CATCHING_UP = Reason(
 )
 
 
+class _Phase(Enum):
+    """The steps of a join, in order. A peer returns to the first if its core is no longer joined.
+
+    The records from the disk are no phase: a peer may show them in any of these.
+    """
+
+    JOINING = auto()
+    """The core has neither received the records of a mesh, nor begun one."""
+    LOADING = auto()
+    """The core has joined, and the view reads what had arrived by then."""
+    SECOND_PASS = auto()
+    """The view reads again the instances that those records affect; no third pass is awaited."""
+    JOINED = auto()
+    """Answers show all of that."""
+
+
 class Readiness:
     """Follows the core and the view's backlog; `changed` is called when the result differs."""
 
@@ -53,8 +70,7 @@ class Readiness:
         self._backlog = view.backlog
         self._changed = changed
         self._is_restoring_keys = is_restoring_keys
-        self.joined = mesh.joined
-        """Whether it shows what it received when it joined, or has begun a mesh."""
+        self._phase = _Phase.JOINED if mesh.joined else _Phase.JOINING
         self.from_disk = False
         """Whether it shows the records from its disk."""
         self.reasons: tuple[Reason, ...] = ()
@@ -63,15 +79,20 @@ class Readiness:
         """The time at which `finish` must be called, even without a change."""
         self.before_ready: Callable[[float], object] = lambda _now: None
         """Called when the records of the disk or of the join are read, before readers learn it."""
-        # When the core joined; infinite unless the records of that time are still read.
+        # While it loads: the phase ends when the backlog has nothing from this time or before.
         self._arrived_at = inf
-        # When the latest second pass began; None once the join waits for no further one.
-        self._second_pass_at: float | None = -inf
+        # When the latest second pass began.
+        self._second_pass_at = -inf
         self._has_disk = False
         self._is_behind = False
         self._apart = set[str]()
         self._apart_until = -inf
         self._alone_until = -inf
+
+    @property
+    def joined(self) -> bool:
+        """Whether it shows what it received when it joined, or has begun a mesh."""
+        return self._phase is _Phase.JOINED
 
     @property
     def is_ready(self) -> bool:
@@ -81,7 +102,7 @@ class Readiness:
     @property
     def is_loading(self) -> bool:
         """Whether the core has joined, and the view still reads what it has received."""
-        return self._arrived_at < inf
+        return self._phase in (_Phase.LOADING, _Phase.SECOND_PASS)
 
     @property
     def is_loading_after_alone(self) -> bool:
@@ -109,8 +130,7 @@ class Readiness:
 
     def await_second_pass(self, now: float) -> None:
         """Note that a record has changed what lookups show of instances that were read before."""
-        if self._second_pass_at is not None:
-            self._second_pass_at = now
+        self._second_pass_at = now
 
     def follow_core(self, reasons: Sequence[Reason], now: float) -> None:
         """Read whether the core has joined; `reasons` are all others that answers have."""
@@ -122,8 +142,9 @@ class Readiness:
             self._alone_until = now
         self._has_disk = has_effect(reasons, Effect.FROM_DISK)
         if not self._mesh.joined:
-            self.joined, self._arrived_at = False, inf
-        elif not self.joined and not self.is_loading:
+            self._phase = _Phase.JOINING
+        elif self._phase is _Phase.JOINING:
+            self._phase = _Phase.LOADING
             self._arrived_at, self._second_pass_at = now, -inf
             if self._has_disk or self._is_restoring_keys():
                 # Later in this turn, records from the disk end; that is a part of joining.
@@ -150,12 +171,12 @@ class Readiness:
             if self._has_disk and not self.from_disk and self._view.has_others:
                 self.before_ready(now)
                 self.from_disk = True
-        if self._has_read_arrivals() and self._second_pass_at is not None:
+        if self._phase is _Phase.LOADING and self._has_read_arrivals():
+            self._phase = _Phase.SECOND_PASS
             self._arrived_at = max(self._arrived_at, self._second_pass_at)
-            self._second_pass_at = None
-        if self._has_read_arrivals():
+        if self._phase is _Phase.SECOND_PASS and self._has_read_arrivals():
             self.before_ready(now)
-            self.joined, self._arrived_at = True, inf
+            self._phase = _Phase.JOINED
             self.from_disk &= self._has_disk
         return self._update_reasons()
 

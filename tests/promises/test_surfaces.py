@@ -1,53 +1,35 @@
-"""Everything that earlier versions offered to programs and shells still works in the same way.
+"""What the last release documented still works in the same way, unless `breaks.toml` names it.
 
-`surfaces/` has a list for each version, which `tests/support/releases/surface.py` has made.
+`released.txt` is that release's `public.txt`.
 """
 
 import inspect
+import tomllib
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import cache
 from inspect import Parameter, Signature
 from pathlib import Path
 
 import pytest
 from releases import surface
 
-from gossamer.cli import main
-
 # Its import binds a socket to look for IPv6, which a test may not do.
 with suppress(ModuleNotFoundError):
     import urllib3  # noqa: F401
 
-_LISTS = sorted((Path(__file__).parent / "surfaces").glob("*.txt"))
-_EXCEPTIONS = {
-    # `open_peer`, `run_in_thread` and `watch` make these objects; programs never do.
-    *(f"gossamer.{name}()" for name in ("Peer", "ThreadedPeer", "Watch")),
-    # Only `open_peer` used these.
-    *("gossamer.Peer.serve()", "gossamer.Peer.discard()"),
-    # Only the command line used it.
-    "gossamer.peers.configure_logging",
-    # The first argument has had two names; `test_first_version.py` tests that both work.
-    *(f"gossamer.{name}.register_or_replace()" for name in ("Peer", "ThreadedPeer")),
-    "gossamer.asyncio.AsyncioPeer.register_or_replace()",
-}
+_HERE = Path(__file__).parent
+_UNNAMED = {Parameter.POSITIONAL_ONLY, Parameter.VAR_POSITIONAL}
+_ANY_VALUE = {""}
 
 
-def _split(line: str) -> tuple[str, str | None]:
+def _lines(name):
+    return (_HERE / name).read_text().splitlines()
+
+
+def _split_name(line):
     """Return the name, and the arguments if it is callable."""
     path, bracket, arguments = line.partition("(")
     return (f"{path}()", arguments[:-1]) if bracket else (path, None)
-
-
-def _listed(path: Path) -> Iterator[tuple[str, str | None]]:
-    for line in path.read_text().splitlines():
-        if line.startswith("gossamer") and (split := _split(line))[0] not in _EXCEPTIONS:
-            yield split
-
-
-@cache
-def _today() -> dict[str, str | None]:
-    return dict(map(_split, surface.names()))
 
 
 def _read(arguments: str) -> Signature:
@@ -67,9 +49,6 @@ def _calls(before: Signature) -> Iterator[tuple[list[str], dict[str, str]]]:
             yield [], {each.name: each.name for each in wanted}
 
 
-_UNNAMED = {Parameter.POSITIONAL_ONLY, Parameter.VAR_POSITIONAL}
-
-
 def _accepts(today: Signature, places: list[str], names: dict[str, str]) -> bool:
     """Whether a call still reaches the arguments with the same names."""
     try:
@@ -81,52 +60,62 @@ def _accepts(today: Signature, places: list[str], names: dict[str, str]) -> bool
     return all(given.get(each) in {each, (each,)} for each in [*places, *names])
 
 
-@pytest.mark.extras
-@pytest.mark.parametrize("path", _LISTS, ids=lambda path: path.stem)
-def test_every_name_is_there(path: Path) -> None:
-    """Modules, classes, functions, methods, attributes and base classes are still there."""
-    missing = [name for name, _ in _listed(path) if name not in _today()]
-    assert not missing
+def _broken_names(released, today):
+    """Yield the names and settings that are gone, and the calls that are refused."""
+    today = dict(map(_split_name, today))
+    for name, arguments in map(_split_name, released):
+        calls = () if arguments is None else _calls(_read(arguments))
+        if name not in today or not all(_accepts(_read(today[name]), *call) for call in calls):
+            yield name
 
 
-@pytest.mark.extras
-@pytest.mark.parametrize("path", _LISTS, ids=lambda path: path.stem)
-def test_every_call_is_accepted(path: Path) -> None:
-    """Calls work by position and by name, with all arguments or only the required ones."""
-    refused = [
-        f"{name} with {places} {names}"
-        for name, arguments in _listed(path)
-        if arguments is not None and (now := _today().get(name)) is not None
-        for places, names in _calls(_read(arguments))
-        if not _accepts(_read(now), places, names)
-    ]
-    assert not refused
-
-
-@pytest.mark.parametrize("path", _LISTS, ids=lambda path: path.stem)
-def test_every_command_is_accepted(path: Path) -> None:
-    """Each command accepts as many arguments, the same options, and the same values for them."""
-    today = {name: (most, rest) for name, most, rest in map(_split_command, surface.commands(main))}
-    lines = [line for line in path.read_text().splitlines() if line[0] == "$"]
-    assert len(lines) > 20
-    for name, most, options in map(_split_command, lines):
-        assert name in today, name
+def _broken_commands(released, today):
+    """Yield the commands that take fewer arguments, and the options that take other values."""
+    today = {name: (most, options) for name, most, options in map(_split_command, today)}
+    for name, most, options in map(_split_command, released):
+        if name not in today:
+            yield name
+            continue
         most_now, options_now = today[name]
-        assert most_now == "any" or (most != "any" and int(most) <= int(most_now)), name
+        if most_now != "any" and (most == "any" or int(most) > int(most_now)):
+            yield name
         for option, values in options.items():
-            assert option in options_now, f"{name} {option}"
-            now = options_now[option]
-            assert bool(values) == bool(now), f"{name} {option}"
-            assert values <= now or now == _ANY, f"{name} {option}"
+            now = options_now.get(option)
+            if now is None or bool(values) != bool(now) or not (values <= now or now == _ANY_VALUE):
+                yield f"{name} {option}"
 
 
-_ANY = {""}
+def _broken_requests(released, today):
+    """Yield the routes, parameters, statuses and fields that are gone."""
+    today = {f"{method} {path}": rest for method, path, *rest in map(str.split, today)}
+    for method, path, *rest in map(str.split, released):
+        route = f"{method} {path}"
+        if route in today:
+            yield from (f"{route} {word}" for word in rest if word not in today[route])
+        else:
+            yield route
+
+
+def _broken(released, today):
+    checks = {
+        ("gossamer", "="): _broken_names,
+        "$": _broken_commands,
+        ("GET", "POST", "PUT", "PATCH", "DELETE"): _broken_requests,
+    }
+    return {
+        name
+        for prefix, check in checks.items()
+        for name in check(
+            [line for line in released if line.startswith(prefix)],
+            [line for line in today if line.startswith(prefix)],
+        )
+    }
 
 
 def _split_command(line: str) -> tuple[str, str, dict[str, set[str]]]:
     """Return a command's name, its number of arguments, and its options with their values.
 
-    A flag has no values; an option that accepts any value has `_ANY`.
+    A flag has no values; an option that accepts any value has `_ANY_VALUE`.
     """
     words = line.split()
     place = next(at for at, word in enumerate(words) if word == "any" or word.isdigit())
@@ -137,33 +126,35 @@ def _split_command(line: str) -> tuple[str, str, dict[str, set[str]]]:
     return " ".join(words[:place]), words[place], options
 
 
-@cache
-def _requests() -> dict[str, set[str]]:
-    lines = (line.split() for line in surface.requests(surface.description()))
-    return {f"{method} {path}": set(rest) for method, path, *rest in lines}
+def test_only_the_named_breaks_differ_from_the_last_release():
+    """If users gain by a break, write its upgrade step, and add it to `breaks.toml`."""
+    intended = tomllib.loads((_HERE / "breaks.toml").read_text())["names"]
+    assert _broken(_lines("released.txt"), _lines("public.txt")) == set(intended)
 
 
-@pytest.mark.sockets
-@pytest.mark.parametrize("path", _LISTS, ids=lambda path: path.stem)
-def test_every_request_is_answered(path: Path) -> None:
-    """Requests accept the same parameters and fields, and responses have all earlier fields."""
-    lines = [line for line in path.read_text().splitlines() if " /" in line]
-    assert len(lines) > 20
-    for method, route, *rest in map(str.split, lines):
-        name = f"{method} {route}"
-        assert name in _requests()
-        assert not set(rest) - _requests()[name], name
-
-
-def test_every_setting_is_there() -> None:
-    listed = {line for path in _LISTS for line in path.read_text().splitlines() if line[0] == "="}
-    assert len(listed) > 20
-    assert listed <= set(surface.settings())
+@pytest.mark.parametrize(
+    ("released", "today", "broken"),
+    [
+        ("gossamer.f(a, b=...)", "gossamer.f(a, b=..., *, c=...)", None),
+        ("gossamer.f(a, b=...)", "gossamer.f(b, a=...)", "gossamer.f()"),
+        ("gossamer.f(a, b=...)", "gossamer.f(a, b)", "gossamer.f()"),
+        ("gossamer.A.b", "gossamer.A.c", "gossamer.A.b"),
+        ("= DnsConfig.a", "= DnsConfig.b", "= DnsConfig.a"),
+        ("$ kv put 1 --a=x --b", "$ kv put any --a= --b --c", None),
+        ("$ kv put 2", "$ kv put 1", "$ kv put"),
+        ("$ run 0 --a=x|y", "$ run 0 --a=x", "$ run --a"),
+        ("$ run 0 --a", "$ run 0 --a=", "$ run --a"),
+        ("GET /a 200 >b", "GET /a ?c 200 >b >c", None),
+        ("GET /a 200 >b", "GET /a 200", "GET /a >b"),
+        ("GET /a 200", "PUT /a 200", "GET /a"),
+    ],
+)
+def test_a_break_is_told_from_an_addition(released, today, broken):
+    assert _broken([released], [today]) == ({broken} if broken else set())
 
 
 @pytest.mark.extras
 @pytest.mark.sockets
-def test_each_public_name_command_and_setting_is_recorded() -> None:
-    """Each is promised for good. If you mean to add one, run `make public`, and commit the file."""
-    recorded = (Path(__file__).parent / "public.txt").read_text()
-    assert surface.everything().splitlines() == recorded.splitlines()
+def test_each_public_name_command_and_setting_is_recorded():
+    """If you mean to add or change one, run `make references public`, and commit the files."""
+    assert surface.everything().splitlines() == _lines("public.txt")

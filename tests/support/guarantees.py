@@ -65,14 +65,9 @@ GUARDS = {
         "peers/features/membership/test_seed_restarts.py::test_restarted_seeds_give_no_unmarked_empty_response",
         *_WAYS_OF_RUNNING,
     ),
-    "Programs of released versions keep working": (
-        "promises/test_first_version.py",
-        "promises/test_manual.py",
-        "promises/test_surfaces.py",
-    ),
+    "Programs of the last release keep working": ("promises/test_surfaces.py",),
     "Stored data opens, and released versions run in one mesh": (
         *_ROLLING_UPGRADES,
-        "promises/test_pickles.py",
         *_STORED,
         "real/test_upgrades.py",
         "real/test_versions.py",

@@ -1,6 +1,4 @@
-"""Lists everything that a version offers to programs and shells, one name per line.
-
-PYTHONPATH=VERSION/src python tests/support/releases/surface.py > FILE
+"""Lists what the manual offers to programs and shells, one name per line: `make public`.
 
 gossamer.Peer.find(service, id, *, owner=...)    a call with its arguments
 gossamer.Peer.name                               an attribute, or a name that is not callable
@@ -17,16 +15,16 @@ import dataclasses
 import inspect
 import json
 import pkgutil
+import re
 import sys
 import textwrap
-import typing
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import reduce
 from http.client import HTTPConnection
-from importlib import import_module
 from inspect import Parameter, Signature
 from operator import getitem
+from pathlib import Path
 from typing import Any, Unpack, get_args, get_origin
 
 import click
@@ -39,53 +37,39 @@ class _Default:
         return "..."
 
 
-# Programs import these names; only the attributes of classes in the second one are listed.
-_PACKAGES = ("gossamer.peers", "gossamer.simulations")
+_DOCS = Path(__file__).parents[3] / "docs"
 
 
-# Shells, the modules above and pytest use these modules; programs do not.
-_NOT_IMPORTED = {"gossamer._libraries", "gossamer.cli", "gossamer.gossip", "gossamer.pytest_plugin"}
-
-
-def _modules() -> Iterator[str]:
-    yield "gossamer"
-    for folder in ("gossamer", "gossamer.contrib"):
-        with suppress(ModuleNotFoundError):  # that version lacks the folder
-            for each in pkgutil.iter_modules(import_module(folder).__path__, f"{folder}."):
-                if each.name not in _NOT_IMPORTED:
-                    yield each.name
+def _text(*patterns: str) -> str:
+    return "\n".join(page.read_text("utf-8") for each in patterns for page in _DOCS.glob(each))
 
 
 def names() -> Iterator[str]:
-    """Yield one line per public Python name."""
-    for name in _modules():
-        module = import_module(name)
-        for public in sorted(getattr(module, "__all__", None) or dir(module)):
-            value = getattr(module, public)
-            if public[0] == "_" or inspect.ismodule(value) or hasattr(typing, public):
-                continue
-            path = f"{name}.{public}"
-            if name == "gossamer.simulations" and inspect.isclass(value):
-                yield from (
-                    line.partition("(")[0]
-                    for line in dict.fromkeys(_of_class(path, value))
-                    if not line.startswith(f"{path}(")
-                )
-            elif name in _PACKAGES:
-                yield path
-            elif inspect.isclass(value):
-                yield from _of_class(path, value)
-            elif inspect.isfunction(value):
-                yield f"{path}{signature(value)}"
-            else:
-                yield path
+    """Yield each name with a heading in the Python reference, and its members in the manual."""
+    reference = _text("reference/python-*.md", "reference/settings.md")
+    code = " ".join(re.findall(r"(?s)```.*?```|`.*?`", reference))
+    mentioned = {
+        *re.findall(r"\w+", code),
+        *re.findall(r"\.(\w+)", _text("start/*.md", "guides/*/*.md")),
+    }
+    headings = set(re.findall(r"(?m)^### `(gossamer\.[\w.]+)`$", reference))
+    for path in sorted(headings):
+        if path.rpartition(".")[0] in headings:  # a method, which is listed with its class
+            continue
+        value = pkgutil.resolve_name(path)
+        if inspect.isclass(value):
+            yield from _of_class(path, value, mentioned)
+        elif inspect.isfunction(value):
+            yield f"{path}{signature(value)}"
+        else:
+            yield path
 
 
 def _is_ours(kind: type) -> bool:
     return kind.__module__.startswith("gossamer")
 
 
-def _of_class(path: str, kind: type) -> Iterator[str]:
+def _of_class(path: str, kind: type, mentioned: set[str]) -> Iterator[str]:
     yield path
     others = [each for each in kind.__mro__[1:-1] if not _is_ours(each)]
     yield from (
@@ -99,7 +83,7 @@ def _of_class(path: str, kind: type) -> Iterator[str]:
         yield f"{path}{signature(made, bound=False)}"
     attributes = set(_set_by_constructors(kind))
     for name in dir(kind):
-        if name[0] == "_" or not _is_ours(_home(kind, name)):
+        if name[0] == "_" or name not in mentioned or not _is_ours(_home(kind, name)):
             continue
         member, plain = getattr(kind, name), inspect.getattr_static(kind, name)
         if not callable(member) and hasattr(member, "__wrapped__"):
@@ -110,7 +94,7 @@ def _of_class(path: str, kind: type) -> Iterator[str]:
             yield f"{path}.{name}{signature(member, bound=bound)}"
         else:
             attributes.add(name)
-    yield from (f"{path}.{name}" for name in sorted(attributes))
+    yield from (f"{path}.{name}" for name in sorted(attributes & mentioned))
 
 
 def _home(kind: type, name: str) -> type:

@@ -41,7 +41,7 @@ tests:
       - {series: 'gossamer_members_dead_unsettled{job="settled", instance="a"}', values: "0x30"}
       - {series: 'gossamer_members{job="unsettled", instance="a", status="dead"}', values: "2x30"}
       - {series: 'gossamer_members_dead_unsettled{job="unsettled", instance="a"}', values: "1x30"}
-      - {series: 'gossamer_members{job="dead", instance="a", status="dead"}', values: "1x30"}
+      - {series: 'gossamer_members_dead_unsettled{job="dead", instance="a"}', values: "1x30"}
       - {series: 'gossamer_region_up{job="eu", instance="a", region="us"}', values: "0x30"}
       - {series: 'gossamer_region_up{job="eu", instance="b", region="us"}', values: "0x30"}
       - {series: 'gossamer_region_problems{job="eu", instance="a", region="us"}', values: "1x30"}

@@ -23,7 +23,7 @@ from gossamer.peers.inputs import split_authority
 WITHOUT_JSON = {
     "snapshot",
     *("top", "exec", "sidecar", "render", "agent-check", "completion"),
-    *("haproxy", "xds", "kv", "maintenance", "keys", "bench"),
+    *("haproxy", "xds", "kv", "maintenance", "keys", "bench", "tokengen", "certgen"),
 }
 
 

@@ -218,7 +218,7 @@ def reboot(machine, machines, results):
 
 def test_no_procedure_fails_a_request(lab, machines, record_property):
     anonymous, turn_on = blocks(*TOKENS)
-    tokens = blocks("security.md", "Create tokens")[0] + anonymous
+    tokens = blocks("security.md", "Create tokens")[1] + anonymous
     with traffic(lab.host("client"), machines) as results:
         for machine in machines:
             (machine.root / "tokens.toml").write_text(tokens)
@@ -252,17 +252,17 @@ def secure(machines):
     """Turn on tokens and TLS as security.md says; return a function that sends a request."""
     authority = identity("ca")
     certificate = identity("127.0.0.1", authority)
-    [tokens, _] = blocks("security.md", "Create tokens")
+    [_, tokens] = blocks("security.md", "Create tokens")
     token = tomllib.loads(tokens)["ops"]["token"]
-    files = {"ca.pem": authority.public, "peer.pem": certificate.public}
-    files |= {"peer.key": certificate.pem, "tokens.toml": tokens.encode()}
+    files = {"ca.pem": authority.public, "web-1.pem": certificate.public}
+    files |= {"web-1.key": certificate.pem, "tokens.toml": tokens.encode()}
     for machine in machines:
         for name, content in files.items():
             (machine.root / name).write_bytes(content)
         machine.run(blocks("security.md", "Encrypt HTTP")[1])
         for setting in (
-            'http-cert = "/etc/gossamer/peer.pem"',
-            'http-key = "/etc/gossamer/peer.key"',
+            'http-cert = "/etc/gossamer/web-1.pem"',
+            'http-key = "/etc/gossamer/web-1.key"',
         ):
             machine.run(f"sed -i '1i {setting}' /etc/gossamer/gossamer.toml")
         [exports] = blocks("operations.md", "Operations: upgrade, rollback, backup")

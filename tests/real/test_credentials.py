@@ -21,13 +21,13 @@ from tempfile import mkdtemp
 import pytest
 from manual import manual_page
 from real.command_line import gossamer
-from real.needed import needs, outside_ci
+from real.needed import outside_ci
 from real.ports import free_address, free_port
 from real.processes import eventually, meanwhile, peers_in, throughout
 
 from gossamer.client import AttachedPeer
 
-pytestmark = [pytest.mark.processes, pytest.mark.extras, needs("openssl")]
+pytestmark = [pytest.mark.processes, pytest.mark.extras]
 
 LIMIT = 90
 # "Within seconds", on a busy machine.
@@ -86,9 +86,16 @@ def publish_secret(*folders):
         (folder / "..next").replace(folder / "..data")
 
 
-def issue(*, ca=None):
-    make_ca, make_certificate = section("security.md", "Create certificates").split("```")[1::2]
-    shell((make_ca.replace("Our peers", ca) if ca else make_certificate).removeprefix("sh"))
+def issue(directory):
+    """Create a CA and the peers' certificate in a new directory, and return the CA."""
+    command = section("security.md", "Create certificates").split("```")[1].removeprefix("sh")
+    shell(f"mkdir {directory}; cd {directory}" + command.replace("10.0.0.7", "127.0.0.1"))
+    return Path(directory, "ca.pem").read_text()
+
+
+def install_certificate(directory):
+    for suffix in ("pem", "key"):
+        write(f"peer.{suffix}", Path(directory, f"web-1.{suffix}").read_text())
 
 
 class Site:
@@ -222,9 +229,8 @@ class Site:
         self.variables["GOSSAMER_TOKEN_FILE"] = "token"
 
     def create_certificates(self):
-        issue(ca="First")
-        issue()
-        shutil.copy("ca.pem", "trusted.pem")
+        write("trusted.pem", issue("first"))
+        install_certificate("first")
         self.flags += ["--http-cert=peer.pem", "--http-key=peer.key"]
         self.variables["GOSSAMER_CACERT"], self.scheme = "trusted.pem", "https"
 
@@ -294,14 +300,14 @@ def rotate_token(site):
 
 
 def change_ca(site):
-    issue(ca="Second")
-    shell("cat ca.pem >> trusted.pem")
-    issue()
+    authority = issue("second")
+    write("trusted.pem", Path("trusted.pem").read_text() + authority)
+    install_certificate("second")
     renewed = Path("peer.pem").read_text()
     for host in site.peers:
         address = tuple(site.http[host].split(":"))
         eventually(lambda at=address: ssl.get_server_certificate(at) == renewed, SECONDS)
-    shutil.copy("ca.pem", "trusted.pem")
+    write("trusted.pem", authority)
     site.restart_peers()  # so that every client needs a new connection
 
 

@@ -49,6 +49,8 @@ _GUIDES: Final = {
     "run/instances.md#change-the-status": ["report", "status"],
     "run/kv.md": ["kv", "kv put", "kv export", "kv history"],
     "run/keys.md": ["keygen", "keys"],
+    "run/security.md#create-tokens": ["tokengen"],
+    "run/security.md#create-certificates": ["certgen"],
     "run/broadcasts.md": ["broadcast", "query"],
     "run/operations.md#back-up": ["snapshot"],
     "run/sweeps.md": ["simulate sweep"],

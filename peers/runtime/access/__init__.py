@@ -2,3 +2,4 @@
 
 from ._access_files import watch_tls as watch_tls, watch_tokens as watch_tokens
 from ._authentication import Authenticator as Authenticator
+from ._token_file import add_token as add_token

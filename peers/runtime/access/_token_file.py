@@ -12,19 +12,32 @@ scopes = ["operate", "register:*"]
 scopes = ["read"]
 """
 
+import json
 import os
+import re
 import secrets
 import ssl
-from collections.abc import Collection, Iterable, Iterator
+import stat
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import partial
 from glob import escape
 from hashlib import blake2b
 from pathlib import Path
+from typing import Any
 
 from gossamer.gossip import compose, frozen, the_setting
-from gossamer.peers.inputs import suggest
-from gossamer.peers.model import BadInput, ConfigError, check_text, check_visible
+from gossamer.peers.inputs import at_home, decode_text, suggest
+from gossamer.peers.inputs.windows import WINDOWS
+from gossamer.peers.model import (
+    BadInput,
+    BadText,
+    ConfigError,
+    check_text,
+    check_visible,
+    parse_toml,
+)
 from gossamer.peers.runtime.settings import place_of
-from gossamer.peers.system.files import SecretFiles
+from gossamer.peers.system.files import SecretFiles, locked_directory, read_file, write_whole
 from gossamer.peers.system.http import Scopes
 from gossamer.peers.system.standard_tls import StandardContext
 
@@ -57,7 +70,7 @@ _INCLUDES = {
 _FILES = SecretFiles(
     "http_token_file",
     "token file",
-    "see docs/guides/run/security.md for what it contains",
+    "'gossamer tokengen' writes one, as docs/guides/run/security.md shows",
     size=1 << 20,
 )
 
@@ -111,7 +124,12 @@ def read_tokens(path: str | os.PathLike[str], *, exposes_handlers: bool = False)
 
     Raises `ConfigError` for `http_token_file`, which names the entry and quotes no token.
     """
-    table = _FILES.read_toml(path)
+    return _parse(_FILES.read_toml(path), path, exposes_handlers=exposes_handlers)
+
+
+def _parse(
+    table: dict[str, Any], path: str | os.PathLike[str], *, exposes_handlers: bool = False
+) -> Tokens:
     try:
         tokens = [_read(name, entry) for name, entry in table.items()]
         _check_different(tokens)
@@ -128,6 +146,45 @@ def read_tokens(path: str | os.PathLike[str], *, exposes_handlers: bool = False)
         where = place_of(path, error.field)
         raise ConfigError(_FILES.field, compose(f"{_FILES.name} {path}: ", error, where)) from None
     return Tokens(tokens)
+
+
+def add_token(path: str, name: str, scopes: Sequence[str]) -> str:
+    """Append an entry with a new token to a file, which may be new, and return the token.
+
+    The file keeps its comments, owner and mode. Raises `BadInput` or `ConfigError`, and then leaves
+    it unchanged.
+    """
+    for scope in scopes:  # a pattern may have commas, so a list would pass for one
+        if any(part.partition(":")[0].strip() in _SCOPES for part in scope.split(",")[1:]):
+            raise BadInput("scopes", f"the scopes in {scope!r} need spaces in place of commas")
+    token = secrets.token_hex(32)
+    _read(name, {"token": token, "scopes": list(scopes)})
+    quote = partial(json.dumps, ensure_ascii=False)
+    heading = name if re.fullmatch(r"[\w-]+", name, re.ASCII) else quote(name)
+    entry = f'[{heading}]\ntoken = "{token}"\nscopes = {quote(scopes)}\n'
+    target = Path(os.path.realpath(at_home(path)))
+    try:
+        with locked_directory(target.parent):
+            if not target.exists():
+                write_whole(target, entry)
+                return token
+            # Not `read_tokens`: root may edit the file of a peer that runs as another user.
+            text, status = decode_text(read_file(target, _FILES.size)), target.stat()
+            if status.st_mode & stat.S_IRWXO and not WINDOWS:
+                raise BadInput("file", f"other users have access to {path}: chmod 600 {path}")
+            if name in (table := parse_toml(text)):
+                raise BadInput("name", f"{path} already has [{name}]; choose another name")
+            _parse(table, path)
+            text = f"{text.rstrip()}\n\n{entry}".lstrip()
+            if len(text.encode()) > _FILES.size:
+                raise BadInput("file", f"{path} would have more than {_FILES.size} bytes")
+            mode, owner = stat.S_IMODE(status.st_mode), (status.st_uid, status.st_gid)
+            write_whole(target, text, mode=mode, owner=owner)
+    except OSError as error:
+        raise _FILES.unusable(path, "cannot be written", error) from None
+    except BadText as error:  # its whole message may quote a token
+        raise BadInput("file", f"{path} {error.fault} at line {error.line}") from None
+    return token
 
 
 def _read(name: str, entry: object) -> Token:
@@ -150,7 +207,7 @@ def _read(name: str, entry: object) -> Token:
                 "token", "this entry is for callers without a token, so it must not have one"
             )
         if name != ANONYMOUS and not given and not certificate:
-            raise BadInput("token", "it has no token; make one with 'openssl rand -hex 32'")
+            raise BadInput("token", "it has no token; make one with 'gossamer tokengen'")
         return Token(name, Scopes(_scopes(entry.get("scopes"))), given, certificate)
     except BadInput as error:
         raise BadInput(name, f"in [{name}], {error}") from None
@@ -164,7 +221,7 @@ def _secrets(given: object) -> Iterator[bytes]:
             raise BadInput(
                 "token",
                 f"a token must have {SHORTEST} to {LONGEST} characters;"
-                " make one with 'openssl rand -hex 32'",
+                " make one with 'gossamer tokengen'",
             )
         yield each.encode()
 

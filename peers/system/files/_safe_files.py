@@ -152,6 +152,17 @@ def scratch_directory(parent: Path, prefix: str) -> Iterator[Path]:
                 return
 
 
+@contextmanager
+def locked_directory(directory: Path) -> Iterator[None]:
+    """Wait until no other process is in such a block, so that edits of one file do not overlap."""
+    with ExitStack() as stack:
+        with suppress(OSError):  # Windows opens no directory; for other causes, the edit fails
+            descriptor = os.open(directory, os.O_RDONLY)
+            stack.callback(os.close, descriptor)
+            _lock(descriptor, wait=True)
+        yield
+
+
 def _is_temporary(name: str, of: str) -> bool:
     if not name.startswith(f".{of}.") or not name.endswith(_END):
         return False

@@ -33,7 +33,7 @@ def write(path: Path, text: str, mode: int = 0o600) -> Path:
         (GOOD.replace(SECRET, SECRET[1:]), "in [a], a token must have 16 to 1024 characters"),
         (GOOD.replace(SECRET, SECRET + " "), "in [a], a token must consist of ASCII"),
         (GOOD.replace(f'"{SECRET}"', "7"), "in [a], a token must consist of ASCII"),
-        (GOOD.replace(f'"{SECRET}"', "[]"), "in [a], it has no token; make one with 'openssl rand"),
+        (GOOD.replace(f'"{SECRET}"', "[]"), "in [a], it has no token; make one with 'gossamer tok"),
         (GOOD.replace("scopes", "# "), 'in [a], scopes must be a list, as in ["read"'),
         (GOOD.replace("read", "raed"), "in [a], there is no scope 'raed'; did you mean read"),
         (GOOD.replace("read", "register"), "the scope register needs a service, or a pattern"),

@@ -1,4 +1,4 @@
-"""A confirmation takes the batching window and a round trip, however writes follow each other."""
+"""A confirmation takes round trips and no timer, however writes follow each other."""
 
 from random import Random
 
@@ -17,15 +17,35 @@ def _time_to_confirm(mesh, writer, callers=1):
     return mesh.run_until(lambda: all(each.complete for each in write_acks), 1, STEP)
 
 
+@pytest.mark.parametrize("peers", [3, pytest.param(12, marks=pytest.mark.long)])
 @pytest.mark.parametrize("seed", range(3))
-def test_no_write_among_three_peers_waits_for_a_repeated_request(seed):
+def test_a_lone_caller_waits_for_one_round_trip(seed, peers):
     mesh, rng = Mesh(seed, latency=ConstantLatency(LATENCY)), Random(seed)
-    writer, *_ = mesh.settle(3)
+    writer, *_ = mesh.settle(peers)
     for _ in range(40):
         for key in range(rng.randint(1, 3)):
             writer.publish(f"k{key}", rng.randbytes(70))
-        assert _time_to_confirm(mesh, writer) <= writer.config.gather + 2 * (LATENCY + STEP)
+        assert _time_to_confirm(mesh, writer) <= 2 * (LATENCY + STEP)
         mesh.run_for(rng.choice([0, 0, 0.002, 0.02]))
+
+
+@pytest.mark.parametrize(("count", "size"), [(1, 2000), (100, 10)])
+def test_a_change_that_must_be_fetched_waits_for_no_repeated_request(count, size):
+    mesh, rng = Mesh(1, latency=ConstantLatency(LATENCY)), Random(1)
+    writer, *_ = mesh.settle(5)
+    for _ in range(5):
+        records = {f"k{key}": rng.randbytes(size) for key in range(count)}
+        writer.gossip.publish_all(records, mesh.now)
+        assert _time_to_confirm(mesh, writer) <= 10 * LATENCY
+
+
+def test_a_caller_that_gave_up_does_not_delay_the_next():
+    mesh = Mesh(1, latency=ConstantLatency(LATENCY))
+    writer, *_ = mesh.settle(3)
+    writer.publish("k", b"first")
+    writer.gossip.confirm(5, mesh.now).cancelled = True
+    writer.publish("k", b"second")
+    assert _time_to_confirm(mesh, writer) <= 2 * (LATENCY + STEP)
 
 
 @pytest.mark.long

@@ -7,7 +7,7 @@ from virtual.stage import Stage
 
 from gossamer.gossip.context import SequenceNumbers
 from gossamer.gossip.messages import Renew
-from gossamer.gossip.replication import HeartbeatForwarder, WriteAcks
+from gossamer.gossip.replication import HeartbeatForwarder, LocalState, WriteAcks
 
 
 class Forwarder(Stage):
@@ -78,10 +78,10 @@ def test_an_owner_renews_nothing_for_another_epoch_or_once_it_has_given_up_its_n
 
 def test_each_round_asks_one_member_more_than_are_missing_and_no_holder():
     peer = Stage()
-    write_acks = WriteAcks(peer.context, peer.broadcaster)
-    peer.store.open("me", EPOCH)
+    own = LocalState(peer.context, peer.broadcaster, overtaken=lambda epoch, now: None)
+    write_acks = WriteAcks(peer.context, peer.broadcaster, own)
     names = {peer.put(name).address: name for name in "abcdefg"}
-    write_ack = write_acks.ask(0, 5, NOW)
+    write_ack = write_acks.ask(5, NOW)
     for missing in range(5, 0, -1):
         for _ in range(5):
             requests = peer.sent()

@@ -94,6 +94,44 @@ def test_a_question_is_answered_by_who_holds() -> None:
     assert not bench.sent(ReceiptReply)
 
 
+def test_a_member_replies_once_when_the_version_arrives() -> None:
+    bench = _bench()
+    for _ in range(2):
+        bench.hear("a", ReceiptRequest(7, 2))
+    bench.hear("a", updates=[delta("a", 0, ("x", b"1"))])
+    assert not bench.sent(ReceiptReply)
+    for since in 1, 2:
+        bench.hear("a", updates=[delta("a", since, ("x", b"2"))])
+    assert [item.told(ReceiptReply) for item in bench.sent(ReceiptReply)] == [ReceiptReply(7)]
+
+
+def test_a_late_reply_is_not_given_for_another_life() -> None:
+    bench = _bench()
+    bench.hear("a", ReceiptRequest(7, 1))
+    bench.hear("a", updates=[about("a", epoch=EPOCH + 1).encode()], epoch=EPOCH + 1)
+    bench.hear("a", updates=[delta("a", 0, ("x", b"1"), epoch=EPOCH + 1)], epoch=EPOCH + 1)
+    assert bench.core.parts["a"].version == 1
+    assert not bench.sent(ReceiptReply)
+
+
+def test_a_member_is_owed_at_most_16_replies() -> None:
+    bench = _bench()
+    for sequence in range(20):
+        bench.hear("a", ReceiptRequest(sequence, 1))
+    bench.hear("a", updates=[delta("a", 0, ("x", b"1"))])
+    replies = [item.told(ReceiptReply).sequence for item in bench.sent(ReceiptReply)]
+    assert replies == list(range(4, 20))
+
+
+def test_steady_callers_do_not_keep_asking_silent_members() -> None:
+    bench = _bench()
+    for number in range(30):
+        bench.core.publish("k", bytes([number]), bench.now)
+        bench.core.confirm(1, bench.now)
+        bench.run(0.01)
+    assert {_name(bench, item.address) for item in bench.sent(ReceiptRequest)} == {*NAMES}
+
+
 def test_a_question_is_about_the_askers_own_life() -> None:
     """A part of an earlier epoch does not count, however high its version is."""
     bench = _bench()

@@ -1,4 +1,4 @@
-"""This version reads bytes that the first version wrote."""
+"""This version reads bytes that released versions wrote."""
 
 from dataclasses import replace
 from random import Random

@@ -25,7 +25,7 @@ from gossamer.peers.runtime.encryption._signed_key_orders import (
     KeyVerb,
 )
 from gossamer.peers.state.records import KEYS_RECORD
-from gossamer.simulations import Kind, Mesh, Packet, SimulatedPeer
+from gossamer.simulations import Mesh, Packet, PacketKind, SimulatedPeer
 
 ONE, TWO = key(1), key(2)
 PEERS = 8
@@ -76,7 +76,7 @@ def test_a_mesh_with_a_key_is_a_mesh_like_any_other() -> None:
     peers[-1].crash(host=True)
     mesh.run_until(lambda: all(not p.gossip.members["p7"].status.living for p in peers[:-1]), 20.0)
 
-    assert 1200 < max(len(packet.data) for packet in seen if packet.kind is Kind.UDP) <= 1400
+    assert 1200 < max(len(packet.data) for packet in seen if packet.kind is PacketKind.UDP) <= 1400
     assert not any(b"secret" in packet.data for packet in seen)
     assert total(peers, "refused_key") == total(peers, "refused_replay") == 0
 
@@ -557,7 +557,7 @@ def test_replayed_datagrams_change_nothing() -> None:
     mesh.run_until(lambda: all("p3" not in peer.gossip.members for peer in peers[:3]), 60.0)
     mesh.run_until(lambda: mesh.converged(peers[:3]), 60.0)
     mesh.run_for(30.0)
-    datagrams = [packet for packet in recorded if packet.kind is Kind.UDP]
+    datagrams = [packet for packet in recorded if packet.kind is PacketKind.UDP]
     roots = {peer.gossip.root for peer in peers[:3]}
     events = len(mesh.events(MemberSuspected, MemberFailed))
     records = {name: dict(part.records) for name, part in peers[0].gossip.parts.items()}

@@ -14,7 +14,7 @@ from gossamer.gossip import (
     SeedIsSelf,
     Status,
 )
-from gossamer.simulations import Mesh, State, host_address
+from gossamer.simulations import Mesh, ProcessState, host_address
 
 
 def _mesh(count: int, seed: int, **settings: object) -> Mesh:
@@ -119,7 +119,7 @@ def test_a_leave_is_known_within_300_ms(count: int, seed: int) -> None:
     leaver = mesh[f"p{count // 2}"]
     leaver.leave()
     mesh.run_until(lambda: set(mesh.seen(leaver).values()) == {Status.LEFT}, 0.3)
-    mesh.run_until(lambda: leaver.state is State.LEFT, 2.0)
+    mesh.run_until(lambda: leaver.state is ProcessState.LEFT, 2.0)
     mesh.run_for(20.0)
 
     (completed,) = [event for _, event in leaver.history if isinstance(event, LeaveCompleted)]
@@ -137,7 +137,7 @@ def test_leaving_alone_ends() -> None:
     mesh = Mesh(1)
     peer = mesh.add()
     peer.leave()
-    mesh.run_until(lambda: peer.state is State.LEFT, 1.5)
+    mesh.run_until(lambda: peer.state is ProcessState.LEFT, 1.5)
 
 
 def test_leaving_across_a_partition_ends() -> None:
@@ -145,7 +145,7 @@ def test_leaving_across_a_partition_ends() -> None:
     mesh = _mesh(3, 1)
     mesh.cut([mesh["p0"]], [mesh["p1"], mesh["p2"]])
     mesh["p0"].leave()
-    mesh.run_until(lambda: mesh["p0"].state is State.LEFT, 1.5)
+    mesh.run_until(lambda: mesh["p0"].state is ProcessState.LEFT, 1.5)
 
     (completed,) = [event for _, event in mesh["p0"].history if isinstance(event, LeaveCompleted)]
     assert completed.acknowledged == 0

@@ -11,10 +11,10 @@ from gossamer.gossip.replication._reorder_buffer import UnannouncedEpochs
 from gossamer.simulations import (
     DROP,
     Carrier,
-    Kind,
     Lag,
     Mesh,
     Packet,
+    PacketKind,
     Rule,
     SimulatedPeer,
     Verdict,
@@ -99,8 +99,8 @@ class Lost(Rule):
 
     def judge(self, packet: Packet, fabric: Carrier) -> Verdict:
         """Drop the datagram with the number."""
-        self._left -= packet.kind is Kind.UDP
-        return DROP if packet.kind is Kind.UDP and self._left == 0 else None
+        self._left -= packet.kind is PacketKind.UDP
+        return DROP if packet.kind is PacketKind.UDP and self._left == 0 else None
 
 
 # The newcomer starts, and then registers; the owner registers at any time; the newcomer may end.

@@ -5,7 +5,7 @@ from real.needed import outside_ci
 from virtual.seeds import trial_seeds
 
 from gossamer.gossip import Address, NameConflict, NameTaken, Status
-from gossamer.simulations import Kind, Mesh, SimulatedPeer, host_address
+from gossamer.simulations import Mesh, PacketKind, SimulatedPeer, host_address
 
 SERVED = 15.0
 
@@ -212,8 +212,8 @@ def test_the_earlier_one_stays_if_a_refusal_is_its_first_news(seed: int, streams
     original = peers[1]
     mesh.heal()
     if streams != "pass":
-        mesh.cut_one_way([original], [twin], kind=Kind.STREAM)
-    deaf = mesh.cut_one_way([peers[0], peers[2]], [original], kind=Kind.UDP)
+        mesh.cut_one_way([original], [twin], kind=PacketKind.STREAM)
+    deaf = mesh.cut_one_way([peers[0], peers[2]], [original], kind=PacketKind.UDP)
     for _ in range(2):  # at the first attempt, the member asks the twin
         original.gossip.inside.exchanges.start_sync("repair", peers[2].address, mesh.now)
         original.drain()
@@ -257,8 +257,8 @@ def test_a_firewall_between_the_two_does_not_take_the_name_from_the_earlier(seed
     original = peers[1]
     twin = mesh.add("twin", start=False, address=host_address(300))
     twin.config = original.config
-    mesh.cut_one_way([twin], [original], kind=Kind.STREAM)
-    mesh.cut_one_way([original], [twin], kind=Kind.STREAM)
+    mesh.cut_one_way([twin], [original], kind=PacketKind.STREAM)
+    mesh.cut_one_way([original], [twin], kind=PacketKind.STREAM)
     cut = mesh.cut(peers[:6], [*peers[6:], twin])
     mesh.run_for(40.0)
     twin.start([peers[6].address])

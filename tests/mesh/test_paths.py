@@ -7,10 +7,10 @@ import pytest
 from real.needed import outside_ci
 
 from gossamer.gossip import Event, MemberFailed, MemberSuspected, PathChanged
-from gossamer.simulations import Block, Kind, Loss, Mesh, Silence, SimulatedPeer
+from gossamer.simulations import Block, Loss, Mesh, PacketKind, Silence, SimulatedPeer
 
 _UDP, _TCP = "udp blocked", "tcp blocked"
-_KIND = {_UDP: Kind.UDP, _TCP: Kind.STREAM}
+_KIND = {_UDP: PacketKind.UDP, _TCP: PacketKind.STREAM}
 
 
 def _accusations(peers: list[SimulatedPeer]) -> list[object]:
@@ -79,7 +79,7 @@ def test_changes_pass_by_stream_where_datagrams_do_not() -> None:
     """With UDP blocked for all, published records still reach every peer."""
     mesh = Mesh(6, trace=False)
     peers = mesh.settle(6)
-    mesh.fabric.add(Block(Kind.UDP))
+    mesh.fabric.add(Block(PacketKind.UDP))
     mesh.run_for(60.0)
     peers[0].publish("a", b"1")
     mesh.run_for(60.0)
@@ -88,10 +88,10 @@ def test_changes_pass_by_stream_where_datagrams_do_not() -> None:
 
 # For each kind of loss, the reported text.
 _FAULTS = [
-    (Kind.UDP, 0, "udp blocked"),
-    (Kind.UDP, 1280, "large udp packets lost"),
-    (Kind.STREAM, 0, "tcp blocked"),
-    (Kind.STREAM, 1280, "large tcp packets lost"),
+    (PacketKind.UDP, 0, "udp blocked"),
+    (PacketKind.UDP, 1280, "large udp packets lost"),
+    (PacketKind.STREAM, 0, "tcp blocked"),
+    (PacketKind.STREAM, 1280, "large tcp packets lost"),
     (None, 0, "no direct path"),
     (None, 1000, "large packets lost"),
 ]
@@ -106,7 +106,7 @@ def _named(peer: SimulatedPeer, other: SimulatedPeer) -> tuple[str | None, str |
 @pytest.mark.parametrize(("kind", "above", "path"), _FAULTS)
 @pytest.mark.parametrize("count", [3, pytest.param(20, marks=outside_ci)])
 def test_what_is_lost_in_one_direction_is_named_by_both_ends(
-    count: int, kind: Kind | None, above: int, path: str
+    count: int, kind: PacketKind | None, above: int, path: str
 ) -> None:
     """Both ends report the lost packets and their direction.
 
@@ -135,7 +135,7 @@ def test_changes_pass_by_stream_before_the_fault_is_sure() -> None:
     """A member that receives no datagrams gets a change by stream within a few probes."""
     mesh = Mesh(7, trace=False)
     one, other = mesh.settle(2)
-    mesh.fabric.add(Block(Kind.UDP))
+    mesh.fabric.add(Block(PacketKind.UDP))
     one.publish("a", b"1")
     mesh.run_for(10.0)
     assert not one.gossip.blocked_paths
@@ -148,9 +148,9 @@ def test_two_faults_of_one_path_are_named_together_and_end_apart() -> None:
     mesh = Mesh(4, trace=False)
     one, other = mesh.settle(2)
     mesh.run_for(60.0)
-    udp = mesh.cut_one_way([one], [other], kind=Kind.UDP)
+    udp = mesh.cut_one_way([one], [other], kind=PacketKind.UDP)
     mesh.run_until(lambda: _named(one, other)[0] == "udp blocked", 90.0, 1.0)
-    tcp = mesh.cut_one_way([one], [other], kind=Kind.STREAM, above=1280)
+    tcp = mesh.cut_one_way([one], [other], kind=PacketKind.STREAM, above=1280)
     both = "udp blocked, large tcp packets lost"
     mesh.run_until(lambda: _named(one, other)[0] == both, 120.0, 1.0)
     udp.remove()
@@ -243,7 +243,7 @@ def test_members_that_large_datagrams_do_not_reach_are_sent_smaller_ones() -> No
     """Datagrams are smaller only while the fault is reported, and only in its direction."""
     mesh = Mesh(8, trace=False)
     one, other = mesh.settle(2)
-    mesh.cut_one_way([one], [other], kind=Kind.UDP, above=1280)
+    mesh.cut_one_way([one], [other], kind=PacketKind.UDP, above=1280)
     mesh.run_for(100.0)
     assert one.gossip.inside.broadcaster.narrow == {other.address}
     assert not other.gossip.inside.broadcaster.narrow

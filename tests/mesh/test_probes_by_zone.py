@@ -102,13 +102,6 @@ def bench_of(**changes: object) -> tuple[Bench, dict[object, str]]:
     return bench, {address_of(name): name[0] for name in names}
 
 
-def test_members_of_earlier_versions_keep_all_their_turns() -> None:
-    """They do not probe their own zone more, so that they depend on the other zones."""
-    bench, _ = bench_of(tail=b"")
-    schedule = ProbeSchedule(bench.inside.context)
-    assert len({schedule.target(second, ignore_zones=False) for second in range(24)}) == 24
-
-
 @pytest.mark.parametrize(("target", "relays"), [("aa", "aab"), ("bb", "acb")])
 def test_most_relays_are_in_the_zone_of_a_near_target(target: str, relays: str) -> None:
     """A far target gets one relay of each kind: from here, from a third zone, and from its own."""

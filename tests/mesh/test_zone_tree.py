@@ -5,7 +5,6 @@ from random import Random
 
 import pytest
 
-from gossamer.gossip import Capability
 from gossamer.gossip.dissemination._gateways import child_zones, gateway
 from gossamer.gossip.dissemination._tree_broadcast import children_in_zone
 from gossamer.simulations import DROP, ConstantLatency, Mesh, PacketKind, Rule
@@ -124,27 +123,6 @@ def test_a_zone_gets_what_it_missed_although_changes_never_pause() -> None:
         mesh.run_for(0.3)
 
     assert not lacking(mesh, home[0])
-
-
-def test_zones_are_ignored_while_a_member_lacks_the_capability() -> None:
-    """When it has left, they count again."""
-    mesh, links, (home, abroad) = zoned("ab", 6)
-    components = abroad[0].gossip._components
-    components.context.me.say(capabilities=~Capability.ZONE_TREE)
-    components.local_member.renew(mesh.now)
-    abroad[0].drain()
-    mesh.run_for(1.0)
-
-    home[0].publish("k", b"VALUE")
-    mesh.run_for(2.0)
-    assert links.entered["b"] > 10
-
-    abroad[0].leave()
-    mesh.run_for(1.0)
-    links.entered.clear()
-    home[0].publish("other", b"VALUE")
-    mesh.run_for(2.0)
-    assert links.entered == {"b": 2}
 
 
 @pytest.mark.parametrize("count", [2, 9, 10, 50, 200])

@@ -6,7 +6,6 @@ import pytest
 from real.command_line import gossamer
 from virtual.canned_peer import canned_peer
 
-from gossamer.cli.common.failures import UserError
 from gossamer.peers.model.regions import RegionInfo
 
 INFO = {"name": "a", "joined": True, "members": {"alive": 2}, "version": "0.1.0"}
@@ -52,32 +51,6 @@ def test_services_with_nothing_up_are_counted_in_all_namespaces(answers: dict[st
     sentence, line, *_ = gossamer("info").out.splitlines()
     assert sentence.endswith("; 300 services have nothing UP.")
     assert line.endswith("s4 and 295 more; see: gossamer services --failing-first --namespace '*'")
-
-
-def test_a_peer_without_namespaces_is_described(answers: dict[str, Any]) -> None:
-    """Builds before 0.1.0 refuse the parameter."""
-    answers["/v1/services?namespace=%2A"] = UserError("There is no parameter 'namespace' here")
-    assert "all is well" in gossamer("info").out
-
-
-def test_services_that_ended_with_a_dead_member_are_named(answers: dict[str, Any]) -> None:
-    """Not those that run elsewhere, or that somebody deregistered."""
-    lose(answers, "dead")
-    answers["/v1/events"]["events"] = [
-        {"change": "ended", "service": service, "member": "b", "why": why}
-        for service, why in (("db", "peer-died"), ("web", "peer-died"), ("old", "deregistered"))
-    ]
-    sentence, _, line, *_ = gossamer("info").out.splitlines()
-    assert sentence.endswith("; 1 member is dead and 1 service is lost.")
-    assert line.split() == ["lost", "db"]
-
-
-def test_releases_are_shown_through_an_older_peer(answers: dict[str, Any]) -> None:
-    """A peer of 0.1.0 sends only the versions of its members."""
-    answers["/v1/members"] = {"members": [{"version": "0.1.0"}, {"version": "0.2.0"}]}
-    members = gossamer("members", "--json").json()["members"]
-    assert [each["release"] for each in members] == [None, "0.2.0"]
-    assert gossamer("info", "--json").json()["release"] is None
 
 
 def test_the_end_of_the_uncertain_order_is_shown(answers: dict[str, Any]) -> None:

@@ -7,7 +7,6 @@ import pytest
 from real.command_line import gossamer
 from virtual.canned_peer import canned_peer
 
-from gossamer.cli.common.failures import NegativeAnswer
 from gossamer.testing import make_instance
 
 # Where the members are on a line, in seconds of a round trip.
@@ -17,12 +16,6 @@ PLACES = {"a": 0.0, "b": 0.001, "c": 0.02, "d": 0.021, "e": 0.1, "f": 0.101}
 def test_rtt_prints_milliseconds(monkeypatch):
     canned_peer(monkeypatch, {"/v1/rtt?from=a&to=b": {"from": "a", "to": "b", "rtt": 0.04126}})
     assert gossamer("rtt", "a", "b").out == "a <-> b: about 41.260ms\n"
-
-
-def test_rtt_says_that_the_asked_peer_is_too_old(monkeypatch):
-    canned_peer(monkeypatch, {"/v1/rtt": NegativeAnswer("There is no such path.")})
-    found = gossamer("rtt", "a")
-    assert (found.code, "too old" in found.err) == (1, True)
 
 
 def test_lookup_keeps_the_order_of_the_peer_and_chooses_the_nearest_with_a_weight(monkeypatch):

@@ -8,7 +8,6 @@ from real import command_line
 from virtual.canned_peer import canned_peer
 
 from gossamer import QueryResult, Reason
-from gossamer.cli.common.failures import NegativeAnswer
 from gossamer.peers.model.queries import REACHABILITY
 
 
@@ -33,11 +32,6 @@ def test_a_query_without_any_answer_fails(monkeypatch):
     canned_peer(monkeypatch, {"/v1/queries/load": found.to_json()})
     code, out, _ = gossamer("query", "load", "--json")
     assert (code, json.loads(out)["silent"]) == (1, ["a"])
-
-
-def test_a_peer_without_queries_is_named_as_earlier(monkeypatch):
-    canned_peer(monkeypatch, {"/v1/queries/load": NegativeAnswer("No such path.", {"field": None})})
-    assert "too old" in gossamer("query", "load")[2]
 
 
 def test_reachability_fails_for_living_members_only_and_explains_all(monkeypatch):
@@ -76,13 +70,12 @@ def test_a_query_prints_its_reasons_and_succeeds(monkeypatch):
     assert (code, json.loads(out)["reasons"][0]["code"], err) == (0, "not-joined", "")
 
 
-@pytest.mark.parametrize("is_older", [False, True])
 @pytest.mark.parametrize(("reason", "wanted"), [("not-joined", 1), ("clock", 1), ("alone", 0)])
-def test_reachability_fails_before_the_join(monkeypatch, reason, wanted, is_older):
+def test_reachability_fails_before_the_join(monkeypatch, reason, wanted):
     reasons = (Reason(reason, "no seed responds"),)
     found = QueryResult({}, ("a",), ("a",), {}, {}, {}, reasons).to_json()
-    # A newer peer may have joined between the two requests.
-    members = {"members": [], "reasons": found.pop("reasons") if is_older else []}
+    # The peer may have joined between the two requests.
+    members = {"members": [], "reasons": []}
     canned_peer(monkeypatch, {f"/v1/queries/{REACHABILITY}": found, "/v1/members": members})
     code, out, err = gossamer("reachability")
     assert (code, out) == (wanted, "" if wanted else "1 of 1 member replied.\n")

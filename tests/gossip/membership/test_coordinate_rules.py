@@ -126,11 +126,10 @@ def test_an_answer_has_at_most_24_entries_and_a_short_question_has_none():
     assert peer.coordinates.answer(bytes(20), peer.rows["00"], peer.now) == b""
 
 
-def test_bridges_and_old_members_exchange_no_coordinates():
-    bridge, peer = Located(cluster=BRIDGE_CLUSTER), Located()
+def test_bridges_exchange_no_coordinates():
+    bridge = Located(cluster=BRIDGE_CLUSTER)
     assert bridge.coordinates.answer(bytes(21), bridge.rows["a"], bridge.now) == b""
     assert (bridge.asks(1), bridge.own) == ({}, None)
-    assert peer.coordinates.ask(peer.add("old", tail=b"")) == b""
 
 
 @pytest.mark.parametrize("members", [24, 25, 96])

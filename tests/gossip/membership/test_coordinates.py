@@ -171,13 +171,6 @@ def test_a_member_without_a_coordinate_has_its_measured_round_trip() -> None:
     assert bench.core.estimate("far", "near") is bench.core.estimate("me", "nobody") is None
 
 
-def test_a_member_that_accepts_no_tails_is_not_asked() -> None:
-    bench = Bench()
-    bench.hear("old", updates=[about("old", tail=b"").encode()])
-    bench.run(1.0)
-    assert {each.told(Ping).coordinates for each in bench.sent(Ping)} == {b""}
-
-
 def test_a_stranger_gets_no_coordinates() -> None:
     bench = Probed()
     bench.hear("stranger", Ping(1, "me", coordinates=pack("<16sIB", place(), 0, 24)))

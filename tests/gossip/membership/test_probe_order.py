@@ -244,9 +244,8 @@ def test_draws_are_from_the_present_members_of_the_mesh_or_the_zone(zone: str) -
         assert planner.left_in_round == waiting
 
 
-def test_a_filled_order_is_shuffled_and_knows_the_zones_of_members_that_probe_by_zones() -> None:
+def test_a_filled_order_is_shuffled_and_knows_the_zones_of_members() -> None:
     peer = Detector(*members_of(far=6, home=2))
-    peer.add("home-old", tail=b"")
     planner = ProbeOrder(Random(1), "home")
 
     planner.fill(peer.rows.values())

@@ -21,13 +21,11 @@ def test_in_each_period_each_member_is_probed_by_exactly_one_other(sizes):
     assert all(sorted(period) == names for period in zip(*plans, strict=True))
 
 
-@pytest.mark.parametrize("reason", ["one zone", "asked to", "an old member"])
+@pytest.mark.parametrize("reason", ["one zone", "asked to"])
 def test_without_zones_a_peer_covers_all_members_in_as_many_periods(reason):
     peer = Detector(*members_of(a=5), me="a-me")
     for name in members_of(b=5):
         peer.add(name, zone="a" if reason == "one zone" else "b")
-    if reason == "an old member":
-        peer.add("a-old", tail=b"")
     plan = targets(peer, len(peer.rows), ignore_zones=reason == "asked to")
     assert sorted(plan) == sorted(peer.rows)
 

@@ -115,9 +115,9 @@ def test_bytes_of_a_peer_that_is_not_admitted_gain_no_time() -> None:
     assert called.deadline == NOW + 2
 
 
-def ask(core: Gossip, number: int, now: float, tail: bytes | None = None) -> Exchange:
+def ask(core: Gossip, number: int, now: float) -> Exchange:
     called = core.accept((f"10.9.9.{number}", 1), now)
-    me = about(f"n{number}") if tail is None else about(f"n{number}", tail=tail)
+    me = about(f"n{number}")
     for message in ([Open.KIND, me.encode()], [Ask.KIND, 2, bytes(16), None, [], None]):
         called.receive(SEAL.seal(encode(message), EPOCH), now)
     return called
@@ -144,11 +144,10 @@ def test_slow_transfers_leave_room_for_outbound_exchanges() -> None:
     assert [each.finished for each in calls] == [True] + [False] * 9
 
 
-def test_only_capable_peers_get_compressed_frames() -> None:
+def test_large_frames_are_compressed() -> None:
     core = gossip("me")
     core.publish("k", bytes(50_000), NOW)
     assert ask(core, 1, NOW).sent < 2000
-    assert ask(core, 2, NOW, tail=b"").sent > 50_000
 
 
 @pytest.mark.parametrize(
@@ -266,18 +265,6 @@ def test_the_empty_key_survives_a_broken_delta_and_a_snapshot(is_in_backlog: boo
         rewrite(owner, random.Random(seed), 100)
     exchange(other, owner, NOW)
     assert held(other) == held(owner)
-
-
-@pytest.mark.parametrize(("changes", "records"), [(30, 30), (60, 100)])
-def test_an_older_peer_gets_one_delta_or_a_snapshot(changes: int, records: int) -> None:
-    owner = filled(size=2_000_000)
-    rewrite(owner, random.Random(1), changes)
-    called = owner.accept(address_of("older"), NOW)
-    me, heads = about("older", tail=encode([255])), ["owner", EPOCH, 100]
-    for message in ([Open.KIND, me.encode()], [Ask.KIND, 3, bytes(16), ["owner"], heads, None]):
-        called.receive(SEAL.seal(encode(message), EPOCH), NOW)
-    assert called.sent // 20_000 == records
-    assert (max(map(len, called.outbox)) > 500_000) == (changes == records)
 
 
 @pytest.mark.parametrize(

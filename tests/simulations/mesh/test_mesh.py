@@ -9,8 +9,8 @@ from gossamer.simulations import (
     Address,
     ConstantLatency,
     Mesh,
+    ProcessState,
     SimulatedPeer,
-    State,
     dial,
     host_address,
 )
@@ -118,7 +118,7 @@ def test_a_crash_resets_streams_and_frees_the_address(mesh: Mesh) -> None:
     peer.crash()
     sent = [mesh.fabric.ports.get(peer.address)]
     assert sent == [None]
-    assert peer.state is State.CRASHED
+    assert peer.state is ProcessState.CRASHED
     replacement = mesh.add("other", address=peer.address, seeds=[mesh["p0"].address])
     mesh.run_until(lambda: mesh["p0"].gossip.members.get("other") is not None, 2.0)
     assert replacement.running
@@ -152,7 +152,7 @@ def test_a_process_is_started_once(mesh: Mesh) -> None:
     with pytest.raises(RuntimeError, match="is already running"):
         mesh["p0"].start()
     idle = mesh.add("idle", start=False)
-    assert idle.state is State.NEW
+    assert idle.state is ProcessState.NEW
     with pytest.raises(RuntimeError, match="never started"):
         _ = idle.gossip
     idle.start([mesh["p0"].address])

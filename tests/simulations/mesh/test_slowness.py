@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from gossamer.gossip import ClockDiffers, Status
-from gossamer.simulations import Address, ConstantLatency, Mesh, SimulatedPeer, State, dial
+from gossamer.simulations import Address, ConstantLatency, Mesh, ProcessState, SimulatedPeer, dial
 from gossamer.simulations.mesh import Costs
 from gossamer.simulations.mesh._inbox import BACKLOG, DATAGRAM_OVERHEAD, RECEIVE_BUFFER
 
@@ -287,7 +287,7 @@ def test_a_host_may_be_slow_before_it_starts() -> None:
     peer.start()
     mesh.run_for(1.0)
 
-    assert peer.state is State.RUNNING
+    assert peer.state is ProcessState.RUNNING
 
 
 def test_a_slow_member_answers_late_and_is_refuted(mesh: Mesh) -> None:

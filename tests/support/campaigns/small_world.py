@@ -51,11 +51,11 @@ from gossamer.peers.state.registry import Outdated, OwnChange
 from gossamer.peers.state.registry.view._record_reader import SLICE
 from gossamer.simulations import (
     Carrier,
-    Kind as Transport,
     Packet,
+    PacketKind,
+    ProcessState,
     Rule,
     SimulatedPeer,
-    State,
     Verdict,
     host_address,
 )
@@ -79,7 +79,7 @@ class NextDatagram(Rule):
         self.is_over = False
 
     def judge(self, packet: Packet, fabric: Carrier) -> Verdict:
-        if self.is_over or packet.kind is not Transport.UDP or packet.source[0] != self.host:
+        if self.is_over or packet.kind is not PacketKind.UDP or packet.source[0] != self.host:
             return None
         self.is_over = True
         return self.fault.judge(packet, fabric)
@@ -437,7 +437,7 @@ class SmallWorld(ModelledWorld):
     def _is_member(self, peer: SimulatedPeer, other: SimulatedPeer) -> bool:
         row = peer.gossip.members.get(other.name)
         is_current = row is not None and row.status.living and row.epoch == other.gossip.epoch
-        return is_current and peer.state is State.RUNNING and self._reaches(peer, other)
+        return is_current and peer.state is ProcessState.RUNNING and self._reaches(peer, other)
 
     def _overlook(self, peer: SimulatedPeer) -> None:
         """Expect nothing of the instances of a peer that moves: they may stay or end."""
@@ -554,7 +554,7 @@ class SmallWorld(ModelledWorld):
         seeds: Sequence[Address] = (),
     ) -> None:
         """Start a process with a disk that has the instances `kept`."""
-        before = None if peer.state is State.NEW else peer.gossip
+        before = None if peer.state is ProcessState.NEW else peer.gossip
         if peer.running:
             peer.crash()
         self.disks.of[peer] = disk
@@ -682,7 +682,9 @@ class SmallWorld(ModelledWorld):
         reached = [each for each in mates if self._reaches(peer, each)]
         # A peer that still receives datagrams from another one doubts it for longer, and one that
         # has never met another one, or knows that it ended, does not miss it.
-        heard = [each for each in mates if each.state is State.RUNNING and self.passes(each, peer)]
+        heard = [
+            each for each in mates if each.state is ProcessState.RUNNING and self.passes(each, peer)
+        ]
         rows = peer.gossip.members.values()
         missed = {row.name for row in rows if not row.definite and row.status is not Status.LEFT}
         known = [
@@ -715,11 +717,11 @@ class SmallWorld(ModelledWorld):
 
     def _reaches(self, peer: SimulatedPeer, other: SimulatedPeer) -> bool:
         is_open = self.passes(peer, other) and self.passes(other, peer)
-        return is_open and other.state is State.RUNNING
+        return is_open and other.state is ProcessState.RUNNING
 
     def passes(self, source: SimulatedPeer, target: SimulatedPeer) -> bool:
         """Return whether packets pass from one peer to another."""
-        packet = Packet(source.address, target.address, Transport.UDP, b"")
+        packet = Packet(source.address, target.address, PacketKind.UDP, b"")
         fabric = self.mesh.fabric
         return all(guard.rule.judge(packet, fabric) is None for guard in fabric._partitions)
 

@@ -1,7 +1,8 @@
-"""Bytes of each form as the first version wrote them; every later version must read them.
+"""Bytes of each form as released versions wrote them; this version must read them.
 
-`recorded.json` describes each entry. Add entries, but never change one: if a test fails because of
-it, the new version would not understand the other peers of its mesh.
+`recorded.json` describes each entry. If a test fails because of one, the new version would not
+understand the other peers of its mesh. Only the frames `open` and `hello` may be replaced, by those
+of the last release: a peer refuses the greetings of older ones.
 """
 
 import json

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 _ROOT = Path(__file__).resolve().parents[3]
-# Users run this version; every later version must keep its promises.
-RELEASED = "f97a7a7f8e7d31cc2d1424be2e653be14674d6e0"
+# The last release, 0.21.0: its peers run in one mesh with those of this version.
+RELEASED = "bba3c6165"
 NO_HISTORY = "the git history here lacks"
 _START = "import sys; sys.path.insert(0, {!r}); from gossamer.cli import main; main()"
 

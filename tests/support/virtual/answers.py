@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 
 from gossamer.gossip import Gossip, Observer
 from gossamer.peers.state.records import instance_record_key
-from gossamer.simulations import Mesh, SimulatedPeer, State
+from gossamer.simulations import Mesh, ProcessState, SimulatedPeer
 from virtual.promises import COPIES, ENDED, LATER, READY
 from virtual.registries import Registries
 from virtual.written_keys import KEYS, TAKEN_OVER_WITHIN
@@ -120,7 +120,7 @@ class Answers:
 
         def read(_: None) -> None:
             reader.is_due = False
-            if peer.gossip is life and peer.state is State.RUNNING:
+            if peer.gossip is life and peer.state is ProcessState.RUNNING:
                 self._read(peer, reader)
 
         # After the step, when a real peer would answer the next request.

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 
 from gossamer.gossip import Gossip
-from gossamer.simulations import Carrier, Kind, Mesh, Packet, Rule, SimulatedPeer, Verdict
+from gossamer.simulations import Carrier, Mesh, Packet, PacketKind, Rule, SimulatedPeer, Verdict
 from virtual.promises import AGREE, BOUNDED, ENDED, LIVES
 
 DATAGRAM_LIMIT = 1400
@@ -158,7 +158,7 @@ class DatagramLimit(Rule):
         self.largest = 0
 
     def judge(self, packet: Packet, fabric: Carrier) -> Verdict:
-        if packet.kind is Kind.UDP:
+        if packet.kind is PacketKind.UDP:
             self.largest = max(self.largest, len(packet.data))
         return None
 

@@ -144,10 +144,6 @@ class RegistryBench:
         del self.core.members[name]
         self.handle(MemberForgotten(name))
 
-    def make_old(self, name):
-        """Give a member none of the capabilities of later versions."""
-        self.core.members[name].tail = b""
-
     # The driver
 
     def handle(self, event):

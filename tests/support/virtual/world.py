@@ -24,10 +24,10 @@ from gossamer.simulations import (
     Lag,
     Loss,
     Mesh,
+    ProcessState,
     Reordering,
     Rule,
     SimulatedPeer,
-    State,
     host_address,
 )
 from gossamer.simulations.mesh.disks import Disks
@@ -357,7 +357,7 @@ class ModelledWorld:
     def resume(self, who: int) -> None:
         """Continue a stopped process."""
         peer = self.peers[who % len(self.peers)]
-        if peer.state is State.PAUSED:
+        if peer.state is ProcessState.PAUSED:
             peer.resume()
 
     def slow(self, who: int, hundredths: int) -> None:
@@ -389,7 +389,7 @@ class ModelledWorld:
     def start(self, who: int, *, keep_epoch: bool) -> None:
         """Restart a process, and kill it first if it still runs."""
         peer = self.peers[who % len(self.peers)]
-        if peer.state is not State.RUNNING or peer.running:
+        if peer.state is not ProcessState.RUNNING or peer.running:
             self._restart(peer, keep_epoch=keep_epoch)
             if keep_epoch:
                 self._twice.add(peer.name)
@@ -440,7 +440,7 @@ class ModelledWorld:
     def move(self, who: int) -> None:
         """Move a host to an address that no host has used."""
         peer = self.peers[who % len(self.peers)]
-        if peer.state is State.RUNNING:
+        if peer.state is ProcessState.RUNNING:
             number = self.done["addresses changed"]
             peer.move((f"10.1.{number // 250}.{number % 250 + 1}", peer.address[1]))
             self.done["addresses changed"] += 1
@@ -486,7 +486,7 @@ class ModelledWorld:
         self._end_namesakes()
         for peer in self.peers:
             peer.speed_up()
-            if peer.state is State.PAUSED:
+            if peer.state is ProcessState.PAUSED:
                 peer.resume()
         if self.done["departures"]:
             self.mesh.run_for(5.0)  # until leaving peers have left
@@ -607,7 +607,7 @@ class ModelledWorld:
 
     def _running(self, who: int) -> SimulatedPeer | None:
         peer = self.peers[who % len(self.peers)]
-        if peer.state is State.RUNNING:
+        if peer.state is ProcessState.RUNNING:
             me = peer.gossip.inside.context.me
             # A peer whose name is taken refuses all changes that other peers would see.
             return None if me.left or me.aside else peer

@@ -43,12 +43,10 @@ async def test_a_drain_outlives_its_author_and_covers_later_instances(autojump_c
         assert (await ask(a, "DELETE", f"/v1/drains?{selector}")).status == 404
 
 
-async def test_a_drain_needs_force_to_empty_a_service_and_expires(autojump_clock, monkeypatch):
+async def test_a_drain_needs_force_to_empty_a_service_and_expires(autojump_clock):
     async with open_town() as town:
         a = await town.start(1)
-        with monkeypatch.context() as patch:
-            patch.setattr("gossamer.__version__", "0.12.0")
-            b = await town.start(2)
+        b = await town.start(2)
         a.register("db", id="1", address="fd00::9", port=80, permanent=True)
         b.register("db", id="2", address="fd00::9", port=81)
         await until(lambda: all_see([a, b], "db", "1", "2"), 5)
@@ -56,7 +54,7 @@ async def test_a_drain_needs_force_to_empty_a_service_and_expires(autojump_clock
         assert "nothing UP: db" in (await ask(a, "PUT", target, {})).json["error"]
         assert not a.info().drains
         drained = (await ask(a, "PUT", f"{target}&force=true", {"expires": 5})).json
-        assert (drained["emptied"], drained["outdated_members"]) == (["db"], ["p2"])
+        assert (drained["emptied"], drained["outdated_members"]) == (["db"], [])
         await until(lambda: all_see([a, b], "db"), 1)
         assert await until(lambda: all_see([a, b], "db", "1", "2"), 7) > 4
 

@@ -131,18 +131,6 @@ async def test_deleting_a_tree_in_a_partition_ends_only_drains_that_it_names(
         assert a.kv.get("gossamer/drainsome") is None
 
 
-async def test_an_earlier_release_gets_no_deletion_of_a_tree_that_would_end_drains(
-    autojump_clock, monkeypatch
-):
-    monkeypatch.setattr("gossamer.__version__", "0.13.0")
-    async with open_town() as town:
-        a, _ = await town.start_many(2)
-        await ask(a, "PUT", "/v1/drains?zone=a", {})
-        for prefix in ("g", "app"):
-            await delete_tree(a, prefix)
-        assert list(a._registry.noops.known["delete-all"]) == [("app",)]
-
-
 @pytest.mark.sockets
 def test_commands_leave_out_drains_and_preview_bulk_changes(tmp_path):
     with run_in_thread(PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0")) as peer:

@@ -1,7 +1,5 @@
 """The address at which other regions call an instance, on each of its ways through a mesh."""
 
-from itertools import product
-
 import pytest
 import trio
 from virtual.whole_peers import open_town, until
@@ -133,17 +131,13 @@ async def test_what_other_regions_can_call(autojump_clock):
         assert not eu.lookup("staging/pay-api", region="us")
 
 
-async def test_a_bridge_logs_each_service_whose_export_differs_from_0_12(autojump_clock, caplog):
+async def test_a_bridge_logs_a_service_whose_metadata_has_its_address(autojump_clock, caplog):
     caplog.set_level("INFO", "gossamer")
     async with open_regions() as world:
-        bridge = await world.start("eu", is_bridge=True, export=["*-api", "shop-*", "test/*"])
+        bridge = await world.start("eu", is_bridge=True, export=["shop-*"])
         for port in (80, 81):
-            for namespace, service in product(("prod", "test", ""), ("pay-api", "db")):
-                bridge.register(service, namespace=namespace, port=port)
             bridge.register("shop-a", port=port, region_address=OUTSIDE)
             bridge.register("shop-b", port=port, metadata={"region_address": OUTSIDE})
             await trio.sleep(2)
-    [dropped] = [message for message in caplog.messages if "0.12.0" in message]
     [moved] = [message for message in caplog.messages if "metadata region_address" in message]
-    assert dropped.startswith("prod/pay-api is not exported")
     assert f"of shop-b at {OUTSIDE}" in moved

@@ -169,15 +169,21 @@ async def test_two_namespaces_are_refused(
 
 @pytest.mark.parametrize(
     "headers",
-    [{"Connection": "close", "Accept": "application/json"}, {"User-Agent": "python-httpx/0.28.1"}],
+    [
+        {},
+        {"Connection": "close", "Accept": "application/json"},
+        {"User-Agent": "python-httpx/0.28.1"},
+        {"User-Agent": "curl/8.5.0"},
+        {"User-Agent": "gossamer/0.21.0"},
+    ],
 )
-async def test_a_full_name_wins_for_released_clients(
+async def test_a_request_that_names_two_namespaces_is_refused_for_any_client(
     site: Guarded, headers: dict[str, str], autojump_clock: MockClock
 ) -> None:
-    """They send their own namespace too; the scope is that of the full name."""
-    target = "/v1/services/blue%2Forders?namespace=red"
-    assert (await site.ask("both", target, **headers)).json["service"] == "blue/orders"
-    assert "read:blue/" in (await site.ask("red", target, **headers)).error
+    refused = await site.ask("both", "/v1/services/blue%2Forders?namespace=red", **headers)
+    assert (refused.status, refused.json["field"]) == (400, "namespace")
+    found = await site.ask("both", "/v1/services/blue%2Forders?namespace=blue", **headers)
+    assert found.json["service"] == "blue/orders"
 
 
 async def test_the_guard_checks_the_default_namespace(

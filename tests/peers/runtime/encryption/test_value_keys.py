@@ -119,10 +119,3 @@ def test_ordinary_calls_touch_no_file(tmp_path, monkeypatch, wait):
 def test_a_copy_for_another_process_follows_the_file_too(tmp_path):
     copy = pickle.loads(pickle.dumps(keys_in(tmp_path / "keys", 1)))
     assert copy.decrypt("key", keys_in(tmp_path / "keys", 2).encrypt("key", "1")) == b"1"
-
-
-def test_a_pickle_without_a_file_keeps_its_keys():
-    keys = object.__new__(ValueKeys)
-    vars(keys).update(_use=1, _secrets={1: bytes(32)})
-    copy = pickle.loads(pickle.dumps(keys))
-    assert copy.decrypt("key", copy.encrypt("key", "1")) == b"1"

@@ -2,9 +2,6 @@
 
 import json
 import socket
-from contextlib import ExitStack
-from http.server import BaseHTTPRequestHandler, HTTPServer
-from threading import Thread
 
 import pytest
 from real.ports import free_address
@@ -17,33 +14,26 @@ from gossamer.peers.runtime.health._stored_definitions import read_stored, write
 
 
 @pytest.mark.parametrize(
-    ("exact", "fallback"),
-    [
-        ({"tcp": 80, "interval": "1s"}, {"tcp": 80, "interval": "1s"}),
-        ({"tcp": 80, "interval": 1e9}, {"tcp": 80}),
-        ({"http": "/", "redirects": "any"}, {"http": "/"}),
-        ({"alias": "db/1", "consul_id": "1"}, {"alias": "db/1"}),
-        ({"tcp": "no port"}, {"ttl": 1}),
-    ],
-)
-def test_old_releases_read_a_fallback_and_this_one_the_exact_check(exact, fallback):
-    definitions = [{**exact, "name": "c", "consul": True}]
-    document = write_stored(definitions, read_checks(definitions))
-    (entry,) = json.loads(document)
-    assert {key: value for key, value in entry.items() if value} == {**fallback, "name": "c"}
-    assert read_stored(document, ["c"])[0] == definitions
-
-
-@pytest.mark.parametrize(
     "exact",
     [
+        {"tcp": 80, "interval": 1e9},
+        {"http": "/", "redirects": "any"},
         {"http": "https://10.0.0.1/", "server_name": "a"},
         {"alias": "", "consul_node": "n"},
-        {"alias": "db-1", "consul_id": "db-1"},
+        {"alias": "db/1", "consul_id": "1"},
+        {"tcp": "no port"},
     ],
 )
-def test_no_fallback_is_stored_that_could_fail_a_healthy_service(exact):
-    assert json.loads(write_stored([exact], read_checks([exact]))) == [exact]
+def test_a_definition_is_stored_as_it_is(exact):
+    definitions = [{**exact, "name": "c", "consul": True}]
+    document = write_stored(definitions, read_checks(definitions))
+    assert json.loads(document) == read_stored(document, ["c"])[0] == definitions
+
+
+def test_the_exact_check_is_read_from_beside_a_simpler_one():
+    exact = {"http": "/", "redirects": "any", "name": "c", "consul": True}
+    stored = [{"http": "/", "name": "c", f"exact={json.dumps(exact)}": None}]
+    assert read_stored(json.dumps(stored).encode(), ["c"])[0] == [exact]
 
 
 def test_an_unreadable_check_fails_and_the_others_run():
@@ -54,7 +44,7 @@ def test_an_unreadable_check_fails_and_the_others_run():
 
 @pytest.mark.processes
 def test_a_consul_check_runs_after_a_rollback(tmp_path):
-    program = earlier_version(tmp_path / "old", "b654ab5f")
+    program = earlier_version(tmp_path / "old")
     flags = ("--data-dir", str(tmp_path / "data"))
     with socket.create_server(("127.0.0.1", 0)) as server, peers_in(tmp_path) as peers:
         new = peers.start("a", *flags)
@@ -71,32 +61,3 @@ def test_a_consul_check_runs_after_a_rollback(tmp_path):
             eventually(lambda: not old.lookup("db"), 30)
         finally:
             old.kill()
-
-
-@pytest.mark.processes
-def test_a_check_follows_its_redirect_after_a_rollback(tmp_path):
-    paths = []
-
-    class Redirecting(BaseHTTPRequestHandler):
-        def do_GET(self):
-            paths.append(self.path)
-            self.send_response(200 if self.path == "/moved" else 302)
-            self.send_header("Location", "/moved")
-            self.end_headers()
-
-    program = earlier_version(tmp_path / "old", "6fc8d742")
-    flags = ("--data-dir", str(tmp_path / "data"))
-    with HTTPServer(("127.0.0.1", 0), Redirecting) as server, ExitStack() as stack:
-        Thread(target=server.serve_forever, daemon=True).start()
-        stack.callback(server.shutdown)
-        new = stack.enter_context(peers_in(tmp_path)).start("a", *flags)
-        check = {"http": "/", "interval": "1s", "fall": 1, "redirects": "host", "consul": True}
-        new.register("db", "db-1", port=server.server_port, checks=[check])
-        eventually(lambda: new.lookup("db"), 30)
-        new.process.terminate()
-        new.wait()
-        paths.clear()
-        ports = ("--bind", new.gossip, "--http", free_address())
-        old = RunningPeer(tmp_path, "a", *flags, *ports, program=program)
-        stack.callback(old.kill)
-        eventually(lambda: paths.count("/moved") > 1 and old.lookup("db"), 30)

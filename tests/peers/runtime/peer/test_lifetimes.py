@@ -64,24 +64,15 @@ async def test_an_edit_does_not_renew_a_lease(autojump_clock, editor, value):
         await until(lambda: is_gone(peers), 1.5)
 
 
-@pytest.mark.parametrize(
-    ("agent", "value", "renews"),
-    [
-        ("curl/8", "first", True),
-        ("gossamer/0.13.0", "new", True),
-        ("gossamer/0.14.0", "new", False),
-    ],
-)
-async def test_a_put_renews_a_lease_only_if_its_client_relies_on_that(
-    autojump_clock, agent, value, renews
-):
+@pytest.mark.parametrize(("value", "renews"), [("first", True), ("new", False)])
+async def test_a_put_renews_a_lease_only_if_it_changes_nothing(autojump_clock, value, renews):
     async with open_town() as town:
         peer = await town.start(1)
         document = peer.register("orders", **SERVICE, ttl=10, metadata={"v": "first"}).to_json()
         await trio.sleep(7)
         async with open_peer_lab(peer) as lab:
             path, body = "/v1/services/orders/instances/x", {**document, "metadata": {"v": value}}
-            assert (await lab.connect().ask("PUT", path, body, User_Agent=agent)).status == 200
+            assert (await lab.connect().ask("PUT", path, body)).status == 200
         await trio.sleep(7)
         assert peer.knows("orders") is renews
 

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from gossamer import NoInstanceError, NotFound
+from gossamer import NoInstanceError
 from gossamer.peers.model.keepers import WORKERS_QUERY, encode_workers, keeper_name
 from gossamer.testing import memory_mesh
 
@@ -58,16 +58,3 @@ async def test_a_query_reaches_the_workers(has_keeper, autojump_clock):
         await mesh.agreed()
         result = await caller.query("load", service="orders")
         assert (set(result.answers), result.silent) == ({worker.name for worker in workers}, ())
-
-
-@pytest.mark.parametrize("owner", ["web-1", "web-1-keeper-orders-3fa9c2"])
-async def test_the_name_of_a_server_stands_for_its_id(owner, autojump_clock):
-    async with memory_mesh(1) as mesh:
-        (operator,) = mesh.peers
-        (await mesh.start(name=owner)).register("orders", **_SERVER)
-        await mesh.agreed()
-        assert operator.set_status("orders", "orders-web-1", "OUT_OF_SERVICE").id == _ID
-        assert not operator.lookup("orders")
-        assert operator.clear_status("orders", "orders-web-1").status == "UP"
-        with pytest.raises(NotFound, match=_ID):
-            operator.set_status("orders", "orders-web", "OUT_OF_SERVICE")

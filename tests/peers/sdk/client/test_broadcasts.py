@@ -9,10 +9,9 @@ from threading import Thread
 import pytest
 import trio
 from click.testing import CliRunner
-from real.command_line import gossamer
 from real.processes import eventually
 
-from gossamer import PeerConfig, TooLarge, Unavailable, run_in_thread
+from gossamer import PeerConfig, TooLarge, run_in_thread
 from gossamer.cli import main
 from gossamer.client import AsyncClient, Client, NoAnswer, attach
 
@@ -99,16 +98,6 @@ def test_a_broadcast_whose_answer_is_lost_is_not_repeated(start):
     with answering(b"") as mute, Client([mute, http(peer)]) as client, pytest.raises(NoAnswer):
         client.broadcast("flush")
     assert not peer.kept_broadcasts()
-
-
-@pytest.mark.parametrize("call", ["broadcast", "broadcasts"])
-def test_a_peer_of_an_earlier_release_is_named(call):
-    raises = pytest.raises(Unavailable, match="too old")
-    with answering(_NOT_FOUND) as old, Client(old) as client, raises:
-        getattr(client, call)("flush")
-    with answering(_NOT_FOUND) as old:
-        done = gossamer(call, "flush", http=old)
-    assert (done.code, "too old" in done.err) == (2, True)
 
 
 def test_the_command_sends_standard_input(start):

@@ -8,9 +8,8 @@ import pytest
 from real.command_line import gossamer
 from samples.keys import key, ring
 
-from gossamer import PeerConfig, Unavailable, run_in_thread
+from gossamer import PeerConfig, run_in_thread
 from gossamer.client import Client, attach
-from gossamer.peers.fronts.native import _attach_stream
 from gossamer.peers.model import FAILOVER
 from gossamer.peers.runtime.encryption import write_key_file
 
@@ -105,26 +104,6 @@ def test_waiting_and_tags_follow_the_failover(world, db, connect):
         world.eu.register("db", id="1", port=1)
         until(lambda: ports(client.lookup("db", region=FAILOVER)) == [1])
         assert ports(client.lookup("db", region=FAILOVER, tag="primary")) == [2]
-
-
-def test_a_peer_without_regions_never_answers_for_another(world, monkeypatch):
-    stream, read = _attach_stream.Session.stream, _attach_stream._read_topics
-    asked = []
-
-    def as_before(session, hello, *rest):
-        return stream(session, {**hello, "regions": None}, *rest)
-
-    def noting(request, field):
-        asked.extend(found := read(request, field))
-        return found
-
-    monkeypatch.setattr(_attach_stream.Session, "stream", as_before)
-    monkeypatch.setattr(_attach_stream, "_read_topics", noting)
-    with attach(world.http, first_wait=20) as program:
-        with pytest.raises(Unavailable, match="too old"):
-            program.lookup("orders", region="us")
-        assert ports(next(program.watch("orders", region=FAILOVER))) == [1]
-    assert asked == ["service:orders"]
 
 
 @pytest.mark.parametrize(

@@ -1,10 +1,9 @@
 """When one peer takes over the records of others, gives up its own, and makes room."""
 
 import pytest
-from virtual.scripted_core import announce
 from virtual.store_bench import START, StoreBench, records_of, write_at
 
-from gossamer.gossip import Capability, MemberForgotten, MeshChanged, Status
+from gossamer.gossip import MemberForgotten, MeshChanged, Status
 from gossamer.peers.model import RegistryConfig, TooLarge, Unavailable
 from gossamer.peers.state.kv import record_key
 from gossamer.peers.state.kv._chunks import CHUNK_BYTES
@@ -383,17 +382,18 @@ def test_the_oldest_earlier_values_go_when_the_store_exceeds_its_size():
 
 def test_earlier_values_are_evicted_before_deletions_and_deletions_before_values():
     store = StoreBench(part_records=100)
-    announce(store.core.members["b"], capabilities=Capability(0))
-    for key in ("a", "a", "b", "c", "d"):
+    for key in ("a", "a", "b", "c", "d", "e"):
         store.put(key)
-    store.kv.put_all({"b": None}, now=store.now)
+    for key in "be":
+        store.kv.put_all({key: None}, now=store.now)
     store.run(0)
     fill(store)
-    expected = ["abbcd", "abcd", "acd", "cd", "d"]
+    expected = ["abbcdee", "abcdee", "abcde", "acd", "acd", "cd", "d"]
     for number, keys in enumerate(expected):
         store.core.publish(f"y\n{number}", b"", store.now)
         store.run(0)
         assert "".join(store.held) == keys
+        assert packed_deletions(store) == (["b", "e"] if number == 3 else [])
     store.set_status("b", Status.DEAD)
     with pytest.raises(ValueError, match="100"):
         store.core.publish("y\nmore", b"", store.now)
@@ -415,13 +415,8 @@ def test_an_evicted_value_takes_only_the_chunks_that_no_other_write_needs():
     assert store.holds(key for key in records_of("key", START, LARGE) if key.startswith("w"))
 
 
-@pytest.mark.parametrize("old_member", [None, Status.ALIVE, Status.DEAD, Status.LEFT])
-def test_deletions_are_packed_above_a_twentieth_of_the_part_if_all_members_can_read_them(
-    old_member,
-):
+def test_deletions_are_packed_above_a_twentieth_of_the_part():
     store = StoreBench(part_records=100)
-    if old_member is not None:
-        store.add("c", status=old_member, capabilities=Capability(0))
     store.put("expired", ttl=1)
     store.put("expired", ttl=None)
     store.put("expired", ttl=1)
@@ -432,14 +427,8 @@ def test_deletions_are_packed_above_a_twentieth_of_the_part_if_all_members_can_r
         assert packed_deletions(store) == []
         store.kv.put_all({key: None}, now=store.now)
         store.run(0)
-    if old_member in (Status.ALIVE, Status.DEAD):
-        del store.core.members["c"]
-        store.run(59)
-        assert packed_deletions(store) == []
-        store.run(2)
-        store.put("next")
     assert packed_deletions(store) == ["k1", "k2", "k3", "k4"]
-    assert set(store.held) - {"next"} == {"conflict", "expired"}
+    assert set(store.held) == {"conflict", "expired"}
     assert used_quota(store.part)["deletions"].records == 3
     assert all(store.kv.state(f"k{number}").stamp for number in range(1, 5))
     store.run(48 * HOUR + 1)

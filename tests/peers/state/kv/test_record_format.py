@@ -16,7 +16,6 @@ from gossamer.peers.state.kv._record_format import (
     read_deletion,
     read_write,
     record_key,
-    records_tied_to_namespace,
     split_record_key,
     with_content,
 )
@@ -148,8 +147,6 @@ def test_a_write_with_each_field_at_its_limit_is_read_as_it_was_made(size: int) 
     chunks = split_into_chunks(value)
     shown = with_content(write, map(chunks.get, write.chunks)).show("key")
     assert (shown.value, shown.instance) == (value, "team/orders/one")
-    record = record_key("k" * KV_KEY_BYTES, write.id)
-    assert records_tied_to_namespace(record, write.data) == [record, *map(chunk_key, write.needs)]
 
 
 @pytest.mark.parametrize("ttl_ms", [-5000, 0, 1, 2])

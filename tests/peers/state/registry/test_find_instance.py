@@ -1,11 +1,9 @@
 """Which instance the names in a call stand for, when several peers have records of it."""
 
 import pytest
-from virtual.registry_bench import HOST, ONE, RegistryBench, decision, ms, record, removal
+from virtual.registry_bench import ONE, RegistryBench, decision, ms, record, removal
 
 from gossamer.peers.model import Changed, IdTaken, NotFound
-
-DEFAULT_ID = f"orders-{HOST}-80"
 
 
 def test_an_error_lists_up_to_five_ids():
@@ -114,34 +112,3 @@ def test_an_instance_is_shared_with_live_peers_that_have_its_address(
     assert finding.goes_on(ONE) == is_shared
     expected = {"me", "a"} if is_shared and source == "process" else {"me"}
     assert finding.registrants([instance]) == expected
-
-
-@pytest.mark.parametrize(
-    ("records", "asked", "meant"),
-    [
-        ({DEFAULT_ID: record()}, "orders-a", DEFAULT_ID),
-        ({DEFAULT_ID: record(), "named": record(port=81)}, "orders-a", DEFAULT_ID),
-        ({DEFAULT_ID: record()}, "orders-b", "orders-b"),
-        ({DEFAULT_ID: record()}, "a", "a"),
-        ({DEFAULT_ID: record()}, None, None),
-        ({DEFAULT_ID: record(source="http")}, "orders-a", "orders-a"),
-        ({DEFAULT_ID: record(), "orders-a": record(port=81)}, "orders-a", "orders-a"),
-        ({DEFAULT_ID: record(), f"orders-{HOST}-81": record(port=81)}, "orders-a", "orders-a"),
-    ],
-)
-def test_the_name_of_a_peer_stands_for_its_only_instance_with_a_default_id(records, asked, meant):
-    bench = RegistryBench()
-    for name, theirs in records.items():
-        bench.put("a", theirs, id=name)
-    assert bench.registry.current_id("orders", asked) == meant
-
-
-@pytest.mark.parametrize(
-    ("member", "is_keeper"), [("web-keeper-orders-3fa9c2", True), ("web-2", False)]
-)
-def test_the_name_of_a_server_stands_for_the_instance_at_its_keeper(member, is_keeper):
-    bench = RegistryBench()
-    bench.restart(member)
-    bench.put(member, record(), id=DEFAULT_ID)
-    meant = DEFAULT_ID if is_keeper else "orders-web"
-    assert bench.registry.current_id("orders", "orders-web") == meant

@@ -350,14 +350,6 @@ def test_an_edit_cannot_make_an_instance_with_checks_permanent():
         _checked("UP", "passing").edit(permanent=True)
 
 
-def test_an_edit_is_refused_if_the_old_owner_cannot_show_it():
-    bench = _with(a=record())
-    bench.make_old("a")
-    with pytest.raises(TooLarge, match="upgrade that peer"):
-        bench.edit(metadata={"text": "x" * 5000})
-    assert bench.edit(metadata={"text": "x"}).owner == "me"
-
-
 @pytest.mark.parametrize(
     ("resolved_by", "call", "values", "ip", "is_given"),
     [

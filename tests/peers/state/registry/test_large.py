@@ -1,4 +1,4 @@
-"""Large instances: their family of records, and what peers of earlier versions get."""
+"""Large instances and their family of records."""
 
 from dataclasses import replace
 
@@ -10,10 +10,8 @@ from gossamer.peers.state.records import (
     RecordRefused,
     decode_record,
     encode_record,
-    is_of_later_version,
     parse_key,
 )
-from gossamer.peers.state.registry.writes import _earlier_peers, _instance_actions
 
 SMALL = Registration(service="orders", id="one", address="10.1.0.1", port=80, ttl=30, source="http")
 LARGE = replace(SMALL, metadata={f"{n:0128}": "v" * 512 for n in range(64)})
@@ -51,7 +49,7 @@ def families(mesh, owner):
     ],
     ids=lambda value: str(value)[:8],
 )
-def test_only_an_instance_beyond_an_earlier_limit_is_large(field, fitting, beyond) -> None:
+def test_only_an_instance_beyond_a_small_limit_is_large(field, fitting, beyond) -> None:
     mesh = InstantMesh("a", "b")
     register(mesh, "a", replace(SMALL, **{field: fitting}))
     assert families(mesh, "a") == ["i"]
@@ -61,7 +59,7 @@ def test_only_an_instance_beyond_an_earlier_limit_is_large(field, fitting, beyon
     assert mesh["a"].registry.get(wanted.service, wanted.id).owner == "b"
 
 
-def test_the_earlier_family_refuses_what_earlier_peers_refuse() -> None:
+def test_the_small_family_refuses_a_large_record() -> None:
     mesh = InstantMesh("a")
     register(mesh, "a", SMALL)
     record = decode_record(mesh["a"].gossip.parts["a"].records["i\norders\none"])
@@ -147,43 +145,6 @@ def test_a_restarted_owner_resumes_it(wanted) -> None:
     mesh.start("a")
     mesh.run(2)
     assert families(mesh, "a") == ["xi"]
-    assert all(is_of_later_version(*each) for each in mesh["a"].gossip.parts["a"].records.items())
-
-
-@pytest.fixture
-def a_is_earlier(monkeypatch):
-    for module in (_earlier_peers, _instance_actions):
-        monkeypatch.setattr(module, "shows_large", lambda _, name: name != "a")
-
-
-@pytest.mark.usefixtures("a_is_earlier")
-def test_an_earlier_peer_loses_its_record_of_an_instance_that_has_grown() -> None:
-    mesh = InstantMesh("a", "b")
-    register(mesh, "a", SMALL)
-    mesh["a"].registry.set_status("orders", "one", "OUT_OF_SERVICE", by="me", now=mesh.now)
-    mesh.spread()
-    register(mesh, "b", LARGE)
-    mesh.run(15)
-    assert families(mesh, "a") == []
-    assert [(each.owner, each.status) for each in shown(mesh, "b")] == [("b", "OUT_OF_SERVICE")]
-
-
-@pytest.mark.usefixtures("a_is_earlier")
-def test_an_edit_survives_the_removal_of_an_earlier_peers_record() -> None:
-    mesh = InstantMesh("a", "b")
-    for name in "ab":
-        register(mesh, name, replace(SMALL, ttl=None, tags=[name]))
-    mesh["a"].stopped = True
-    register(mesh, "b", shown(mesh, "b")[0].change(metadata=LARGE.metadata))
-    assert [instance.metadata for instance in shown(mesh, "b")] == [LARGE.metadata]
-
-
-@pytest.mark.usefixtures("a_is_earlier")
-def test_a_change_cannot_make_the_instance_of_an_earlier_peer_large() -> None:
-    mesh = InstantMesh("a", "b")
-    register(mesh, "a", replace(SMALL, ttl=None))
-    with pytest.raises(TooLarge, match="upgrade"):
-        register(mesh, "b", shown(mesh, "b")[0].change(metadata=LARGE.metadata))
 
 
 def test_a_change_cannot_exceed_the_limit_with_the_fields_that_it_keeps() -> None:

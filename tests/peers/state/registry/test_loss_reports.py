@@ -131,16 +131,6 @@ def test_a_decision_that_refutes_a_loss_travels_apart_from_losses_for_ten_minute
     assert peer.run(71) == []
 
 
-@pytest.mark.parametrize(("version", "timestamp"), [("0.13.0", 161), ("0.14.0", 101)])
-def test_pages_get_a_new_timestamp_once_for_a_member_that_ignores_old_ones(version, timestamp):
-    peer = Peer()
-    peer.learn(loss())
-    peer.run(10)
-    peer.reports.member_arrived(peer.core.add("x", version=version), peer.now)
-    peer.run(300)
-    assert [decode(value)[1] for value in peer.core.part.records.values()] == [ms(timestamp)]
-
-
 @pytest.mark.parametrize(("written", "counts"), [(47, False), (48.5, True), (60, True)])
 def test_a_page_of_an_earlier_version_counts_if_it_is_from_after_the_first_contact(written, counts):
     peer = Peer()

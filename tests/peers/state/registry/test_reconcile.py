@@ -22,7 +22,7 @@ from virtual.registry_bench import (
 
 from gossamer.gossip import PartChanged
 from gossamer.peers.model import CheckState
-from gossamer.peers.state.records import ANY_PEER, StateFromDisk, decode_record
+from gossamer.peers.state.records import StateFromDisk, decode_record
 from gossamer.peers.state.registry import Contested, Withdrawn
 from gossamer.peers.state.registry.entries import removal_tail
 
@@ -624,57 +624,6 @@ def test_a_registration_elsewhere_ends_a_kept_override_after_a_step_back(
 # Peers that cannot show large instances
 
 
-@pytest.mark.parametrize(
-    ("theirs", "old", "metadata", "is_ended"),
-    [
-        (record(ttl=60), "a", LARGE, True),
-        (record(source="http"), "a", LARGE, True),
-        (record(ttl=60), "a", {"text": "small"}, False),
-        (record(ttl=60), "b", LARGE, False),
-        (record(ttl=60, port=81), "a", LARGE, False),
-        (record(source="file"), "a", LARGE, False),
-        (record(port=81), "a", LARGE, False),
-        (record(port=81, held_since=1), "a", LARGE, False),
-        (record(ttl=60, metadata=(("text", "y" * 5000),)), "a", LARGE, False),
-    ],
-)
-def test_a_large_registration_ends_the_small_record_that_an_old_owner_keeps(
-    theirs, old, metadata, is_ended
-):
-    bench = RegistryBench()
-    bench.make_old(old)
-    bench.put("a", replace(theirs, **overridden(-50)))
-    bench.put("c", decision(-50, "a"))
-    bench.register(metadata=metadata)
-    op = bench.remote_op()
-    assert (op and (op.owner, op.place)) == (("a", (HOST, 80)) if is_ended else None)
-    bench.withdraw("c", decision(-50, "a"))
-    assert (bench.shown().owner, bench.shown().status) == ("me", OUT.status)
-
-
-@pytest.mark.parametrize("old", ["", "b"])
-def test_the_small_record_of_an_absent_owner_is_ended_only_for_old_peers(old):
-    bench = RegistryBench()
-    for name in old:
-        bench.make_old(name)
-    bench.put("a", record(ttl=60))
-    bench.fail("a")
-    bench.register(metadata=LARGE)
-    assert bool(bench.remote_op()) == bool(old)
-
-
-def test_the_removals_of_small_records_wait_for_room():
-    bench = RegistryBench(overrides=1)
-    bench.make_old("a")
-    for name in ("one", "two"):
-        bench.put("a", record(ttl=60), id=name)
-        bench.register(name, metadata=LARGE)
-    assert (bool(bench.remote_op()), bench.remote_op("two")) == (True, None)
-    bench.withdraw("a", record())
-    bench.put("b", record(), id="other")
-    assert bench.remote_op("two")
-
-
 def test_own_writes_do_not_count_against_an_instance_that_waits():
     bench = RegistryBench(joined=False)
     bench.resume(record(lives_with="a"))
@@ -685,36 +634,6 @@ def test_own_writes_do_not_count_against_an_instance_that_waits():
 
 def test_a_large_edit_does_not_end_the_record_that_it_lives_with():
     bench = RegistryBench()
-    bench.make_old("a")
     bench.put("a", record())
     bench.resume(record(-50, lives_with="a", metadata=tuple(LARGE.items())))
     assert (bench.shown().owner, bench.remote_op()) == ("me", None)
-
-
-@pytest.mark.parametrize("items", [[record(10)], [record(), removal(-50, "a")]])
-def test_a_large_record_ends_no_later_one_and_none_that_has_ended(items):
-    bench = RegistryBench()
-    bench.make_old("a")
-    bench.put("a", *items)
-    bench.fail("a")
-    bench.resume(record(0, source="file", metadata=tuple(LARGE.items())))
-    assert bench.remote_op() is None
-
-
-def test_a_large_edit_outlives_the_removal_that_it_writes():
-    bench = _owner(source="http")
-    bench.make_old("a")
-    bench.edit(metadata=LARGE)
-    bench.run(1)
-    bench.set_status()
-    bench.put("a", record(-10, source="http"))
-    assert (bench.remote_op().stamp, bench.mine().accepted_stamp) == (stamp(20), stamp(20))
-    assert bench.mine().override_stamp == stamp(21)
-
-
-def test_a_large_permanent_instance_ends_small_copies_at_any_address():
-    bench = RegistryBench()
-    bench.make_old("a")
-    bench.put("a", record(port=81, held_since=ms(-100)))
-    bench.register(metadata=LARGE, permanent=True)
-    assert (bench.remote_op().owner, bench.remote_op().place) == (ANY_PEER, None)

@@ -4,13 +4,12 @@ from math import inf
 
 import pytest
 from virtual.registry_bench import BORN, RegistryBench, record, removal
-from virtual.scripted_core import ONE, announce, member_from_disk, ms
+from virtual.scripted_core import ONE, member_from_disk, ms
 
 from gossamer.gossip import MemberFailed, Status
 from gossamer.peers.model import CheckState
 from gossamer.peers.state.records import TtlResult
 from gossamer.peers.state.registry import SharedCheck
-from gossamer.peers.state.registry.entries import Owner
 
 TTL = 10
 MINE, LATER, EARLIER = -100, -50, -150
@@ -28,16 +27,10 @@ class Exchange(RegistryBench):
         self.resume(record(**checked(MINE)))
         self.check, self.due_at = SharedCheck(ONE, "ttl", TTL), TTL
 
-    def hears(self, peer, at, status="passing", *, since=-20, is_valid=True, version="0.21.0"):
+    def hears(self, peer, at, status="passing", *, since=-20, is_valid=True):
         """Deliver the record of a peer that has registered at this time, with its result."""
-        announce(self.core.members[peer], version=version)
         heard = TtlResult("ttl", status, ms(since), "", is_valid, TTL * 1000)
         self.put(peer, record(**checked(at), heard_by=peer, heard=[heard]))
-
-    def is_older(self, peer, version):
-        self.make_old(peer)
-        announce(self.core.members[peer], version=version)
-        self.put(peer, record(**checked(LATER)))
 
     def get_report(self, status="passing"):
         self.due_at = self.now + TTL
@@ -82,7 +75,6 @@ def test_the_owner_writes_the_merged_status_for_older_readers(peer):
 
 
 def test_a_result_from_a_disk_without_shared_results_is_valid(peer):
-    announce(peer.core.members["a"], version="0.21.0")
     peer.put("a", record(**checked(EARLIER)))
     assert (peer.exchange(), peer.result().is_valid) == (TTL, True)
 
@@ -136,13 +128,6 @@ def test_an_absent_peer_with_a_valid_result_may_still_get_reports(peer):
     assert peer.registry.check_ownership.may_go_on_elsewhere(ONE, peer.now)
 
 
-def test_a_member_from_the_disk_is_not_taken_for_an_older_peer():
-    member = member_from_disk("a")
-    owner = Owner("a", member.epoch)
-    owner.update_status(member, inf, 0.0)
-    assert owner.shares_results
-
-
 # The owner follows the client
 
 
@@ -166,17 +151,14 @@ def test_the_move_waits_three_ttls_while_a_third_peer_gets_reports(peer):
 
 
 def test_a_report_takes_the_instance_from_an_owner_whose_check_has_no_ttl(peer):
-    announce(peer.core.members["a"], version="0.21.0")
     peer.hears("b", EARLIER)
     peer.put("a", record(**checked(LATER)))
     peer.get_report()
     assert peer.shown().owner == "me"
 
 
-@pytest.mark.parametrize(("version", "owner"), [("0.20.0", "me"), ("0.19.0", "a")])
-def test_a_report_takes_the_instance_from_an_older_owner_that_can_take_it_back(
-    peer, version, owner
-):
-    peer.is_older("a", version)
+def test_a_report_leaves_the_instance_with_an_owner_that_only_the_disk_knows(peer):
+    peer.core.members["a"].tail = member_from_disk("a").tail
+    peer.put("a", record(**checked(LATER)))
     peer.get_report()
-    assert peer.shown().owner == owner
+    assert peer.shown().owner == "a"

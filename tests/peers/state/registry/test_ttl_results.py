@@ -14,7 +14,6 @@ from gossamer.peers.state.registry.entries import (
     Heard,
     Owner,
     OwnerStatus,
-    all_heard,
     next_result,
     valid_until,
     with_heard,
@@ -25,7 +24,6 @@ LIVE = Owner("b", 1)
 GONE = Owner("b", 1, OwnerStatus.GONE, GONE_AT)
 RESTARTING = Owner("b", 1, OwnerStatus.GONE, GONE_AT, grace=30.0)
 FROM_DISK = Owner("b", 1, is_remembered=True)
-OLDER = Owner("b", 1, shares_results=False)
 
 
 def result(status, since_ms, *, is_valid=True, ttl=TTL):
@@ -94,7 +92,6 @@ def test_how_long_another_result_keeps_a_check_alive(owner, theirs, expected):
         (LIVE, result("critical", 7), "c", False),
         (GONE, result("critical", 7), "b", False),
         (FROM_DISK, result("critical", 7), "b", False),
-        (OLDER, result("critical", 7), "b", False),
     ],
 )
 def test_readers_show_the_latest_valid_result_of_a_live_peer(spare, theirs, heard_by, is_down):
@@ -132,24 +129,6 @@ def test_a_service_that_is_out_of_service_keeps_its_own_output():
 def test_a_merged_status_has_the_stamp_of_its_report():
     shown = holding("a", result("passing", ms(1)), 1)
     assert merged(shown, holding("b", result("critical", ms(7)))).report.stamp == stamp(7)
-
-
-@pytest.mark.parametrize(
-    ("output", "since", "is_up"),
-    [("disk full", 5, True), ("disk full", 9, False), ("no report for 10 s", 9, True)],
-)
-def test_the_checks_of_an_older_owner_count_as_its_results(output, since, is_up):
-    shown = record(1, status="DOWN", checks=[CheckState("ttl", "critical", output, since)])
-    spare = holding("b", result("passing", 7000))
-    outcome = merged(shown, spare, owner=Owner("a", 1, shares_results=False))
-    assert (outcome and outcome.status) == ("UP" if is_up else None)
-
-
-def test_an_expiry_at_an_older_owner_is_no_result():
-    expired = record(1, checks=[CheckState("ttl", "critical", "no report for 10 s", 9)])
-    records = {"a": expired, "b": holding("b", result("passing", 7000))}
-    heard = all_heard(records, {"a": Owner("a", 1, shares_results=False), "b": LIVE})
-    assert [(each.owner.name, each.is_live) for each in heard] == [("a", False), ("b", True)]
 
 
 def test_a_long_lease_keeps_no_result_beyond_the_grace_and_one_ttl():

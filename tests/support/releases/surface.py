@@ -50,7 +50,7 @@ def names() -> Iterator[str]:
     code = " ".join(re.findall(r"(?s)```.*?```|`.*?`", reference))
     mentioned = {
         *re.findall(r"\w+", code),
-        *re.findall(r"\.(\w+)", _text("start/*.md", "guides/*/*.md")),
+        *re.findall(r"\b[A-Z]\w+\.(\w+)", _text("start/*.md", "guides/*/*.md")),
     }
     headings = set(re.findall(r"(?m)^### `(gossamer\.[\w.]+)`$", reference))
     for path in sorted(headings):

@@ -22,13 +22,9 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from gossamer._libraries import needs
 from gossamer.cli.envoy.parts import EXTENSIONS
 from gossamer.peers.system.files.certificates import expiry_notice, first_to_expire, show_time
 from gossamer.peers.system.standard_tls import StandardContext
-
-with needs("cryptography"):
-    _ = x509.Certificate.not_valid_after_utc
 
 _log = logging.getLogger("gossamer.sidecar")
 

@@ -11,8 +11,6 @@ from typing import Any, NoReturn
 
 import cbor2
 
-from gossamer._libraries import needs
-
 # The tags for which cbor2 has decoders of its own; all others reach `tag_hook`.
 _BUILT_IN_TAGS = (
     *(0, 1, 2, 3, 4, 5, 25, 28, 29, 30, 35, 36, 37, 52, 54),
@@ -71,8 +69,10 @@ def decode(data: bytes) -> object:
     return value
 
 
-with needs("cbor2"):
-    decode(encode(0))  # an older one lacks some options, so all input would count as malformed
+try:
+    decode(encode(0))
+except Malformed as error:  # an older one lacks some options, so all input would count as malformed
+    raise ImportError("Gossamer needs cbor2 6.3 or later") from error
 
 
 def known_items(items: list[object], known: int) -> list[object]:

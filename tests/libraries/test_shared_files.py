@@ -9,8 +9,6 @@ from pathlib import Path
 import pytest
 from real.forking import run_program
 
-from gossamer._libraries import upgrade_advice
-
 ROOT = Path(__file__).parents[2]
 OWN_ENVIRONMENT = "~/gossamer-xds/bin/pip install '.[xds]'"
 WARNING = "overwrites files of OpenTelemetry"
@@ -52,9 +50,3 @@ def test_an_error_that_asks_for_the_extra_warns(module, port):
     error = run_program("-c", WITHOUT_MODULE, module, port)
     assert OWN_ENVIRONMENT in error
     assert WARNING in error
-
-
-def test_the_advice_to_upgrade_it_warns(monkeypatch):
-    monkeypatch.setattr("importlib.metadata.version", lambda _: "0.1")
-    assert WARNING in upgrade_advice(["xds-protos"])
-    assert WARNING not in upgrade_advice(["grpcio"])

@@ -1,31 +1,21 @@
-"""An older library works, or the error names it and the version needed."""
+"""The lowest versions of our libraries work, and one that would call a wrong host is refused."""
 
 import os
-import re
 import subprocess
 import sys
 import sysconfig
-import tomllib
 from pathlib import Path
 
-import click
 import pytest
-from real.command_line import gossamer
 from real.needed import outside_ci
-
-from gossamer._libraries import FLOORS, needs
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
-DEVELOPMENT_EXTRAS = {"coverage", "dev", "dist", "docs", "examples", "test", "test-all"}
-OLDER = [
-    line.split(" | ")
-    for line in (HERE / "older.txt").read_text().splitlines()
-    if not line.startswith("#")
-]
-# Only the environment of `make lowest` has it.
-OLDER_FOLDER = Path(sys.prefix, "older")
-in_lowest = pytest.mark.skipif(not OLDER_FOLDER.exists(), reason="runs in `make lowest`")
+USES = ["mesh", "commands", "calls aiohttp", "calls httpx", "calls requests"]
+RARER = ["attached", "dns", "flask", "grpc", "http", "mdns", "patterns", "plots", "render", "tls"]
+in_lowest = pytest.mark.skipif(
+    not Path(sys.prefix, "floors.txt").exists(), reason="runs in `make lowest`"
+)
 
 
 def run_python(*arguments, cwd, first=()):
@@ -39,51 +29,6 @@ def run_python(*arguments, cwd, first=()):
         timeout=200,
         check=False,
     )
-
-
-@pytest.fixture
-def install(tmp_path, monkeypatch):
-    """Return a function that makes a library's metadata show another version."""
-
-    def install(name, version):
-        metadata = tmp_path / f"{name}-{version}.dist-info" / "METADATA"
-        metadata.parent.mkdir()
-        metadata.write_text(f"Name: {name}\nVersion: {version}\n")
-        monkeypatch.syspath_prepend(tmp_path)
-
-    return install
-
-
-def test_errors_name_the_floors_of_pyproject():
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    extras = project["optional-dependencies"]
-    groups = [project["dependencies"], *map(extras.get, extras.keys() - DEVELOPMENT_EXTRAS)]
-    required = {re.sub(r"\[.*\]", "", requirement) for group in groups for requirement in group}
-    assert required - {"gossamer"} == {f"{name}>={floor}" for name, floor in FLOORS.items()}
-
-
-@pytest.mark.parametrize("version", ["5.9.0", "6.2.11", "6.0rc1", "5.4.6+deb12"])
-def test_an_error_names_a_library_below_its_floor(install, version):
-    install("cbor2", version)
-    advice = f"needs cbor2 {FLOORS['cbor2']} or later (found {version}): pip install 'cbor2>="
-    with pytest.raises(ImportError, match=re.escape(advice)), needs("trio", "cbor2"):
-        raise TypeError
-
-
-@pytest.mark.parametrize("version", [FLOORS["cbor2"], "6.30", "10.0.post1", "unknown"])
-def test_any_other_version_leaves_the_error_as_it_is(install, version):
-    install("cbor2", version)
-    with pytest.raises(TypeError), needs("cbor2"):
-        raise TypeError
-
-
-def test_a_command_that_crashes_names_an_outdated_library(install, monkeypatch):
-    install("click", "7.1.2")
-    monkeypatch.delattr(click.Context, "get_help")
-    outcome = gossamer("--help-all")
-    assert outcome.code == 1
-    assert re.search(r"AttributeError.*needs click .* \(found 7.1.2\)", outcome.err)
-    assert "GOSSAMER_DEBUG=1" in outcome.err  # the library may not be the cause
 
 
 @pytest.mark.processes
@@ -110,30 +55,24 @@ def test_threads_share_an_encrypted_peer_without_the_gil(tmp_path):
 
 @in_lowest
 @pytest.mark.processes
-@pytest.mark.parametrize(
-    "use",
-    ["mesh", "commands", "calls aiohttp", "calls httpx", "calls requests"]
-    + [pytest.param(use, marks=outside_ci) for use in ("grpc", "http", "mdns", "plots", "render")],
-)
+@pytest.mark.parametrize("use", [*USES, *(pytest.param(use, marks=outside_ci) for use in RARER)])
 def test_the_floors_work(use, tmp_path):
     done = run_python(HERE / "uses.py", *use.split(), cwd=tmp_path)
     assert done.returncode == 0, done.stderr
 
 
-@in_lowest
+@pytest.mark.extras
 @pytest.mark.processes
 @pytest.mark.parametrize(
-    ("library", "use", "outcome"),
+    ("library", "missing", "client"),
     [
-        pytest.param(packages.split()[0], use, outcome, marks=() if in_ci else outside_ci)
-        for packages, use, outcome, *in_ci in OLDER
+        ("requests", "adapters.HTTPAdapter.build_connection_pool_key_attributes", "requests"),
+        ("aiohttp", "SocketTimeoutError", "aiohttp"),
+        ("httpcore", "NetworkStream", "httpx"),
     ],
 )
-def test_an_older_library_works_or_is_named(library, use, outcome, tmp_path):
-    folder = OLDER_FOLDER / library
-    assert folder.exists()
-    done = run_python(HERE / "uses.py", *use.split(), cwd=tmp_path, first=[folder])
-    assert (done.returncode == 0) == (outcome == "works"), done.stderr
-    if outcome == "refused":
-        name, version = library.split("==")
-        assert f"needs {name} {FLOORS[name]} or later (found {version})" in done.stderr
+def test_a_client_without_the_hooks_of_its_floor_is_refused(library, missing, client, tmp_path):
+    program = f"import {library}, uses; del {library}.{missing}; uses.calls({client!r})"
+    done = run_python("-c", program, cwd=tmp_path, first=[HERE])
+    assert done.returncode == 1
+    assert f"needs {library} " in done.stderr

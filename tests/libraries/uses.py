@@ -1,6 +1,6 @@
 """Small programs that use Gossamer with each of its libraries: `python uses.py NAME`.
 
-Each imports only what it uses, so that it also runs where another library is outdated or missing.
+Each imports only what it uses, so that it also runs where another library is missing.
 """
 
 import asyncio
@@ -13,7 +13,6 @@ import sys
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from importlib import import_module
 from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
@@ -167,10 +166,6 @@ def tls():
     certificate = certificate_for("orders", Path.cwd())
     with embedded(http=ANY_PORT, http_cert=certificate, http_key=certificate) as peer:
         assert "TLS" in peer.info().to_json()["security"]
-
-
-def sidecar():
-    import_module("gossamer.cli.envoy.certificates")
 
 
 def mdns():

@@ -15,7 +15,6 @@ from typing import NamedTuple, Protocol, TypedDict, cast
 
 import trio
 
-from gossamer._libraries import needs
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     BadInput,
@@ -354,7 +353,6 @@ async def expose_metrics(catalog: Catalog, turn: trio.Lock, accepted: str) -> Re
 
 
 def _load() -> Expose:
-    with needs("prometheus-client"):
-        from ._exposition import expose
+    from ._exposition import expose
 
     return expose

@@ -11,8 +11,6 @@ from envoy.config.route.v3.route_pb2 import RouteConfiguration
 from google.protobuf.any_pb2 import Any as Packed
 from google.protobuf.json_format import ParseDict
 
-from gossamer._libraries import needs
-
 TYPE: Final = "type.googleapis.com/"
 LISTENER, ROUTE, CLUSTER, ENDPOINTS = (
     TYPE + each.DESCRIPTOR.full_name
@@ -45,5 +43,4 @@ def wrap(kind: str, value: bytes) -> Resource:
 
 def encode(document: Mapping[str, Any], message: Any) -> bytes:
     """Return the bytes of a message that is given in the form of JSON."""
-    with needs("xds-protos"):  # an older one lacks fields that only some services need
-        return bytes(ParseDict(dict(document), message).SerializeToString(deterministic=True))
+    return bytes(ParseDict(dict(document), message).SerializeToString(deterministic=True))

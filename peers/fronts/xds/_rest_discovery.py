@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer._libraries import install_advice, needs
+from gossamer._libraries import install_advice
 from gossamer.peers.model import (
     FAILOVER,
     RULE_KEYS,
@@ -354,8 +354,7 @@ def _features(request: Request) -> frozenset[str]:
 
 def _load() -> "type[Resources]":
     try:
-        with needs("xds-protos"):
-            from ._resources import Resources
+        from ._resources import Resources
     except ModuleNotFoundError:
         sentence = f"This peer lacks a package for Envoy: {install_advice('xds')}."
         raise HttpError(501, sentence) from None

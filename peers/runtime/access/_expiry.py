@@ -45,8 +45,6 @@ class Expiry:
 
 
 def _read(path: Path) -> list[x509.Certificate]:
-    if not hasattr(x509.Certificate, "not_valid_after_utc"):
-        return []  # before cryptography 42; TLS itself does not need it
     try:
         return x509.load_pem_x509_certificates(read_file(path, _FILE_BYTES))
     except (OSError, ValueError, x509.InvalidVersion):

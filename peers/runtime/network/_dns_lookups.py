@@ -4,7 +4,6 @@ import socket
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from gossamer._libraries import needs
 from gossamer.gossip import Address
 
 if TYPE_CHECKING:
@@ -27,12 +26,11 @@ async def find_services(name: str) -> list[Address]:
     answers, else `EAI_NONAME`.
     """
     # The import takes 60 ms, and most peers have no such seed.
-    with needs("dnspython"):
-        import dns.asyncbackend
-        import dns.asyncresolver
-        import dns.exception
-        import dns.rdatatype
-        import dns.resolver
+    import dns.asyncbackend
+    import dns.asyncresolver
+    import dns.exception
+    import dns.rdatatype
+    import dns.resolver
 
     try:
         # A new one each time: the name servers of a host can change.
@@ -62,13 +60,12 @@ async def find_addresses(name: str, servers: Sequence[Address]) -> list[str]:
 
     The next server is asked only if one fails.
     """
-    with needs("dnspython"):
-        import dns.asyncbackend
-        import dns.asyncresolver
-        import dns.exception
-        import dns.nameserver
-        import dns.rdatatype
-        import dns.resolver
+    import dns.asyncbackend
+    import dns.asyncresolver
+    import dns.exception
+    import dns.nameserver
+    import dns.rdatatype
+    import dns.resolver
 
     resolver = dns.asyncresolver.Resolver(configure=False)
     resolver.nameservers = [dns.nameserver.Do53Nameserver(*each) for each in servers]

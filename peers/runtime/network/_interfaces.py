@@ -11,7 +11,6 @@ from collections.abc import Callable
 import trio
 from ifaddr import get_adapters
 
-from gossamer._libraries import needs
 from gossamer.peers.model import HostAddress, numeric
 from gossamer.peers.system.process import close_when_forked
 
@@ -25,8 +24,7 @@ def host_addresses() -> list[HostAddress]:
 
     An interface without an address has one empty entry.
     """
-    with needs("ifaddr"):
-        adapters = get_adapters(include_unconfigured=True)
+    adapters = get_adapters(include_unconfigured=True)
     found = []
     for adapter in adapters:
         if not adapter.ips:

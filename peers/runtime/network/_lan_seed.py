@@ -12,7 +12,6 @@ from hashlib import sha256
 
 import trio
 
-from gossamer._libraries import needs
 from gossamer.gossip import Absence, Address, Resolved, family_of, is_loopback
 from gossamer.peers.model import is_wildcard, leads_elsewhere
 
@@ -51,8 +50,7 @@ class LanSeed:
         changed: Callable[[], None],
         isolated: Callable[[str], None],
     ) -> None:
-        with needs("zeroconf"):
-            from ._mdns import MdnsThread
+        from ._mdns import MdnsThread
 
         self._network = network
         self._bound = bound

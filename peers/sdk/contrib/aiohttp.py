@@ -42,6 +42,7 @@ from .silence import SILENT_HOST, SilenceOption, SocketLimit, is_small_request
 
 with needs_extra("gossamer.contrib.aiohttp", "aiohttp"):
     import aiohttp
+    from aiohttp import SocketTimeoutError  # needs aiohttp 3.10, the first to repeat a request
     from aiohttp.client_proto import ResponseHandler
     from aiohttp.connector import Connection
     from aiohttp.helpers import BaseTimerContext, TimerNoop
@@ -50,17 +51,10 @@ with needs_extra("gossamer.contrib.aiohttp", "aiohttp"):
     from multidict import CIMultiDict
     from yarl import URL
 
-    _ = aiohttp.helpers.AppKey  # of 3.9, the first to verify another name than the URL's host
-
 # After these, aiohttp sends an idempotent request again.
 _REPEATED_ERRORS = aiohttp.ClientOSError, aiohttp.ServerDisconnectedError
-# Version 3.9 never does, and has one class for all timeouts.
-_REPEATS_REQUESTS = hasattr(aiohttp.client, "IDEMPOTENT_METHODS")
-_SocketTimeout = getattr(aiohttp, "SocketTimeoutError", aiohttp.ServerTimeoutError)
 # aiohttp limits only the connections in use, and would keep idle ones to every instance.
 _MAX_IDLE = 1000
-# It was None before 3.9.2.
-_DEFAULT_TLS = True, None
 # Its total of five minutes is not the user's choice.
 _DEFAULT_TIMEOUT = getattr(aiohttp.client, "DEFAULT_TIMEOUT", None)
 
@@ -234,8 +228,8 @@ class _Connector(aiohttp.TCPConnector):
             raise aiohttp.ClientConnectorError(req.connection_key, cause) from error
 
     def _tls_of(self, req: aiohttp.ClientRequest) -> Hashable:
-        settings = self._ssl if req.ssl in _DEFAULT_TLS else req.ssl
-        if settings in _DEFAULT_TLS:
+        settings = self._ssl if req.ssl is True else req.ssl
+        if settings in (True, None):
             return req.server_hostname
         identity = settings if isinstance(settings, bool) else weakref.ref(settings)
         return identity, req.server_hostname
@@ -308,7 +302,7 @@ class _Connector(aiohttp.TCPConnector):
         for _ in range(sum(map(len, idle.values())) - self._max_idle):
             oldest = next(key for key in idle if idle[key])
             idle[oldest][0][0].close()
-            del idle[oldest][0]  # a list before 3.11, and a deque since
+            del idle[oldest][0]
             if not idle[oldest]:
                 del idle[oldest]
 
@@ -366,7 +360,7 @@ class _Exchange:
         try:
             await response.start(connection)
         except BaseException as error:
-            if isinstance(error, aiohttp.ClientOSError | _SocketTimeout):
+            if isinstance(error, aiohttp.ClientOSError | SocketTimeoutError):
                 watch.on_error(error)
             self._end(
                 FailureKind.FINAL if isinstance(error, Exception) else FailureKind.CALLER, error
@@ -439,7 +433,7 @@ def _is_safe(request: aiohttp.ClientRequest) -> bool:
     """Return whether a request changes nothing, and aiohttp would send it again."""
     has_stream = not isinstance(request.body, (bytes, aiohttp.BytesPayload))
     is_safe = kind_of_break(request.method, has_stream=has_stream) is FailureKind.BROKEN
-    return is_safe and getattr(_session_of(request), "_retry_connection", _REPEATS_REQUESTS)
+    return is_safe and getattr(_session_of(request), "_retry_connection", True)
 
 
 @lru_cache(256)

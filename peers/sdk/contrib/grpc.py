@@ -13,17 +13,21 @@ grpcio has no API for name resolvers, but it accepts a fixed list of addresses.
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from gossamer._libraries import needs_floor
-
 from .grpc_targets import Resolver
 from .service_calls import AnyPeer
 
-with needs_floor("gossamer.contrib.grpc", "grpcio"):
+_NEEDS_GRPCIO = "gossamer.contrib.grpc needs grpcio: pip install 'grpcio>=1.68'"
+try:
     import grpc
 
     from .grpc_aio import AsyncChannel
     from .grpc_pool import ChannelSettings
     from .grpc_sync import SyncChannel
+except ModuleNotFoundError as error:
+    raise ModuleNotFoundError(_NEEDS_GRPCIO, name=error.name) from error
+# The channels use its internals, and no extra makes an installer enforce this floor.
+if [int(number) for number in grpc.__version__.split(".")[:2]] < [1, 68]:
+    raise ImportError(_NEEDS_GRPCIO)
 
 
 def channel(

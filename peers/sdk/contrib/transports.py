@@ -10,7 +10,6 @@ from typing import Any
 from urllib.request import getproxies
 from weakref import WeakKeyDictionary, ref
 
-from gossamer._libraries import needs
 from gossamer.peers.balancing.balancer import is_cancellation
 from gossamer.peers.balancing.policies import FailureKind, kind_of_break, shortest
 from gossamer.peers.inputs.forks import when_forked
@@ -447,8 +446,7 @@ def _can_reread(file: Any) -> bool:
 def _require_server_names(library: str) -> None:
     """Refuse an httpcore that ignores `sni_hostname`, and would verify the instance's address."""
     if library == "httpx":
-        with needs("httpx"):
-            from httpcore import NetworkStream  # noqa: F401 - of 0.17.3, which has both
+        from httpcore import NetworkStream  # noqa: F401 - needs httpcore 0.17.3
 
 
 def _timeouts(request: Any, attempts: Attempts) -> Mapping[str, float | None]:

@@ -34,7 +34,6 @@ from typing import Any
 
 import trio
 
-from gossamer._libraries import needs
 from gossamer.gossip import BoundedMap, compose, move_parts, slotted
 
 from ._record_parts import keep_parts, sentence_of
@@ -142,8 +141,7 @@ class LineLimits:
         return left_out
 
 
-with needs("trio"):  # generic since 0.23
-    _limits = trio.lowlevel.RunVar[LineLimits]("gossamer_log_limits")
+_limits = trio.lowlevel.RunVar[LineLimits]("gossamer_log_limits")
 
 
 async def keep_log() -> None:

@@ -14,7 +14,6 @@ from importlib.machinery import ModuleSpec
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from gossamer._libraries import OutdatedLibrary
 from gossamer.peers.model import FailingComponent
 
 if TYPE_CHECKING:
@@ -66,8 +65,6 @@ class _Installation:
 
     def explain(self, error: BaseException | None) -> str | None:
         """Return a message for an error that the installation has caused; None for any other."""
-        if isinstance(error, OutdatedLibrary):
-            return str(error)
         if not (self._is_guarded and isinstance(error, ImportError)):
             return None
         reason = (

@@ -13,7 +13,6 @@ from contextlib import contextmanager, suppress
 
 import trio
 
-from gossamer._libraries import needs
 from gossamer.peers.inputs.descriptors import descriptor_limit
 from gossamer.peers.model import ConfigError
 
@@ -85,8 +84,7 @@ _TURNS = 2
 
 
 # One list for the whole run, because all peers of a process share its descriptors.
-with needs("trio"):  # generic since 0.23
-    _closers = trio.lowlevel.RunVar[list[Callable[[], bool]]]("descriptors")
+_closers = trio.lowlevel.RunVar[list[Callable[[], bool]]]("descriptors")
 
 
 def none_left() -> bool:

@@ -41,11 +41,9 @@ from markupsafe import Markup
 
 from gossamer.peers.model import (
     FAILOVER,
-    BadText,
     FilterFields,
     Instance,
     Lookup,
-    decode_text,
     read_region,
     shorten,
 )
@@ -87,29 +85,13 @@ class _Written(str):
         return _mark(str(str(self) % values), values if isinstance(values, tuple) else [values])
 
 
-class _Files(FileSystemLoader):
-    """Loads files in any encoding that text editors write."""
-
-    def get_source(
-        self, environment: Environment, template: str
-    ) -> tuple[str, str, Callable[[], bool]]:
-        _, path, is_fresh = super().get_source(environment, template)
-        try:
-            return decode_text(Path(path).read_bytes()), path, is_fresh
-        except BadText as error:
-            why = f"the file {error.fault}: {error.detail}"
-            wrong = TemplateSyntaxError(why, error.line, template, path)
-            wrong.translated = True  # its text is one sentence
-            raise wrong from None
-
-
 class TemplateEnvironment(ImmutableSandboxedEnvironment):
     """Jinja's environment for the templates of one directory."""
 
     def __init__(self, directory: Path) -> None:
         """Add functions for templates to `globals`."""
         super().__init__(
-            loader=_Files(directory, encoding="latin-1"),
+            loader=FileSystemLoader(directory, encoding="utf-8-sig"),
             undefined=StrictUndefined,
             finalize=_check_plain,
             keep_trailing_newline=True,
@@ -504,6 +486,10 @@ class Template:
         return "".join(pieces)
 
     def _unfit(self, error: Exception) -> RenderFailed:
+        if isinstance(error, UnicodeDecodeError):
+            return RenderFailed(
+                f"{self._path.name}, or a file that it includes, is not UTF-8: save it as UTF-8"
+            )
         file, line = str(self._path), None
         if isinstance(error, TemplateSyntaxError):
             file, line = error.filename or file, error.lineno

@@ -1,17 +1,10 @@
 """Reads paths as users type them, and files as their editors save them."""
 
 import json
-import re
-from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
+from collections import Counter
 from pathlib import Path
 from typing import Any, TypeVar
 from unicodedata import name as name_of
-
-# Notepad and PowerShell write a byte order mark, which is not part of the text.
-_MARKS = {BOM_UTF8: "utf-8-sig", BOM_UTF16_LE: "utf-16", BOM_UTF16_BE: "utf-16"}
-_COMMA_AT_END = re.compile(r",\s*[\]}]")
-_DIGITS = re.compile(r"[0-9]{4000}")
-_NAMES = re.compile(r'("(?:[^"\\]|\\.)*+")(\s*+:)?|[{}]')
 
 Given = TypeVar("Given")
 
@@ -19,12 +12,12 @@ Given = TypeVar("Given")
 class BadText(ValueError):
     """A text has the wrong format; the message continues the name of its file."""
 
-    def __init__(self, line: int, fault: str, detail: str) -> None:
+    def __init__(self, line: int | None, fault: str, detail: str) -> None:
         self.line = line
         self.fault = fault
         """A fault such as "is not TOML", which never quotes the text."""
         self.detail = detail
-        super().__init__(f"{fault}: {detail} (at line {line})")
+        super().__init__(f"{fault}: {detail}" + (f" (at line {line})" if line else ""))
 
 
 def at_home(path: Given) -> Given:
@@ -41,19 +34,12 @@ def at_home(path: Given) -> Given:
 
 
 def decode_text(data: bytes) -> str:
-    """Return the text of a file in UTF-8, or in UTF-16 with a byte order mark, without the mark.
-
-    Raises `BadText`.
-    """
-    encoding = next((name for mark, name in _MARKS.items() if data.startswith(mark)), "utf-8")
+    """Return the text of a file in UTF-8, without a byte order mark; raises `BadText`."""
     try:
-        text = data.decode(encoding)
-        if "\0" not in text:
-            return text
-        line = text.count("\n", 0, text.index("\0")) + 1  # UTF-16 without a mark
+        return data.decode("utf-8-sig")
     except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-    raise BadText(line, "is not UTF-8", "save it as UTF-8")
+        line = error.object.count(b"\n", 0, error.start) + 1
+        raise BadText(line, "is not UTF-8", "save it as UTF-8") from None
 
 
 def name_foreign(text: str, at: int) -> str:
@@ -72,21 +58,14 @@ def parse_json(data: bytes) -> Any:
     text = decode_text(data)
     try:
         return json.loads(text, object_pairs_hook=_object)
-    except _TwiceError:
-        line, why = _find_twice(text)
     except json.JSONDecodeError as error:
         line, why = error.lineno, error.msg + name_foreign(text, error.pos)
-        # Python 3.13 and later point at the comma, earlier versions at the bracket.
-        start = text.rfind(",", 0, error.pos + 1)
-        if "trailing comma" in error.msg or _COMMA_AT_END.fullmatch(text, start, error.pos + 1):
-            line = text.count("\n", 0, start) + 1
-            why = "there is a comma after the last item, remove it"
+    except _TwiceError as error:
+        line, why = None, f"{error} appears twice"
     except RecursionError:
-        line, why = 1, "it is nested too deeply"
+        line, why = None, "it is nested too deeply"
     except ValueError:  # Python refuses numbers with thousands of digits
-        found = _DIGITS.search(text)
-        line = text.count("\n", 0, found.start() if found else 0) + 1
-        why = "a number has thousands of digits"
+        line, why = None, "a number has thousands of digits"
     raise BadText(line, "is not JSON", why)
 
 
@@ -97,19 +76,6 @@ class _TwiceError(Exception):
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found = dict(pairs)
     if len(found) < len(pairs):
-        raise _TwiceError
+        [(twice, _)] = Counter(name for name, _ in pairs).most_common(1)
+        raise _TwiceError(repr(twice))
     return found
-
-
-def _find_twice(text: str) -> tuple[int, str]:
-    open_objects: list[set[str]] = []
-    for found in _NAMES.finditer(text):
-        if found[0] == "{":
-            open_objects.append(set())
-        elif found[0] == "}":
-            open_objects.pop()
-        elif found[2] and (name := json.loads(found[1])) in open_objects[-1]:
-            return text.count("\n", 0, found.start()) + 1, f"{name!r} appears twice"
-        elif found[2]:
-            open_objects[-1].add(name)
-    return 1, "a name appears twice"

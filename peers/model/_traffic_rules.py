@@ -244,9 +244,9 @@ _READERS: Mapping[str, Callable[[object], Any]] = {
 
 
 def clean_rules(value: bytes, key: str = TRAFFIC_KEYS) -> bytes:
-    """Return the value of a key with traffic rules in UTF-8; raises `BadInput` for anything else.
+    """Return the value of a key with traffic rules; raises `BadInput` for anything else.
 
-    Files from Windows may have another encoding, and people read the value as it is.
+    It drops a byte order mark, since people read the value as it is.
     """
     Traffic.read(value, strictly=True, key=key)
     text = decode_text(value)

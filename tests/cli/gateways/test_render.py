@@ -65,20 +65,20 @@ def peers(tmp_path: Path) -> Iterator[Peers]:
         yield starter
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_template_may_begin_with_a_byte_order_mark(template: Path, encoding: str) -> None:
+def test_a_template_may_begin_with_a_byte_order_mark(template: Path) -> None:
     """The output must not contain the mark, because nginx would refuse it."""
-    template.write_bytes("# größe\r\nok\r\n".encode(encoding))
+    template.write_bytes("# größe\r\nok\r\n".encode("utf-8-sig"))
     assert Template(template).render(Pools()) == "# größe\nok\n"
 
 
-def test_a_template_in_another_encoding_is_named_with_its_line(template: Path) -> None:
-    """The error also says what to do."""
-    template.write_bytes(b"ok\n# gr\xf6\xdfe\n")
-    with pytest.raises(
-        RenderFailed, match=r"^orders.j2, line 2: the file is not UTF-8: save it as UTF-8$"
-    ):
+@pytest.mark.parametrize("encoding", ["latin-1", "utf-16"])
+def test_a_template_in_another_encoding_is_refused(template, encoding):
+    template.write_text("# größe", encoding)
+    with pytest.raises(RenderFailed, match=r"^orders.j2, .* is not UTF-8: save it as UTF-8$"):
         Template(template)
+    template.with_name("outer.j2").write_text('{% include "orders.j2" %}')
+    with pytest.raises(RenderFailed, match=r"^outer.j2, or a file that it includes, is not UTF-8"):
+        Template(template.with_name("outer.j2")).render(Pools())
 
 
 def test_a_template_may_use_the_filters_of_lookups(template: Path) -> None:

@@ -7,7 +7,7 @@ from gossamer.peers.inputs import BadText, decode_text
 TEXT = "server größe;\r\n# 準備"
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_a_mark_in_front_is_no_part_of_the_text(encoding: str) -> None:
     """Notepad and PowerShell write a byte order mark."""
     assert decode_text(TEXT.encode(encoding)) == TEXT
@@ -17,8 +17,8 @@ def test_a_mark_in_front_is_no_part_of_the_text(encoding: str) -> None:
     ("data", "line"),
     [
         ("a\nb\nschön".encode("latin-1"), 3),
-        ("plain\nEnglish".encode("utf-16-le"), 1),  # valid UTF-8, with a zero behind each letter
-        ("größe\n\0".encode(), 2),
+        ("a\n\nö".encode("utf-8-sig")[:-1], 3),
+        ("plain\nEnglish".encode("utf-16"), 1),
     ],
 )
 def test_another_encoding_is_named_with_its_line(data: bytes, line: int) -> None:

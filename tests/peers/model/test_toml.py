@@ -184,30 +184,10 @@ def test_characters_of_web_pages_are_named(text: str, said: str) -> None:
     assert str(refused.value).endswith(said)
 
 
-@pytest.mark.parametrize("space", ["", " ", "\n\n  "])
-@pytest.mark.parametrize("text", ["[\n1,{}]", '{{"a":\n1,{}}}'])
-def test_a_comma_after_the_last_item_is_named_with_its_line(text, space):
-    with pytest.raises(BadText, match=r"comma after the last item, remove it \(at line 2\)"):
-        parse_json(text.format(space).encode())
-
-
-@pytest.mark.parametrize(
-    ("data", "cause"),
-    [
-        (b'["a,]" 1]', "Expecting ',' delimiter"),
-        (b'{"a":,\n}', "Expecting value"),
-        (b'["a,\n ]"]', "Invalid control character"),
-    ],
-)
-def test_a_comma_before_a_bracket_is_not_blamed_for_another_error(data, cause):
-    with pytest.raises(BadText, match=cause):
-        parse_json(data)
-
-
 def test_json_has_each_name_once() -> None:
     """Python's parser would silently use the last one."""
     text = '{"a": {"b": "}{", "c": 1},\n "d": [{"c": 1}, {"c": 2,\n "b\\"": 0, "\\u0063": 3}]}'
-    with pytest.raises(BadText, match=r"is not JSON: 'c' appears twice \(at line 3\)"):
+    with pytest.raises(BadText, match=r"is not JSON: 'c' appears twice$"):
         parse_json(text.encode())
     assert parse_json(text.replace("u0063", "u0064").encode())["d"][1]["d"] == 3
     with pytest.raises(BadText, match=r"because of U\+201C"):

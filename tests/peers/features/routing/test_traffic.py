@@ -133,9 +133,9 @@ async def test_both_keys_give_one_set_of_rules(town: Town) -> None:
 async def test_files_of_windows_are_kept_as_plain_text(town: Town) -> None:
     """People read the value as it is, in the dashboard and elsewhere."""
     peer = await town.start(1)
-    for encoding in ("utf-8-sig", "utf-16"):
-        found = peer.kv.put(KEY, "retries = 1".encode(encoding))
-        assert found.value == b"retries = 1"
+    assert peer.kv.put(KEY, "retries = 1".encode("utf-8-sig")).value == b"retries = 1"
+    with pytest.raises(BadInput, match="save it as UTF-8"):
+        peer.kv.put(KEY, "retries = 1".encode("utf-16"))
 
 
 async def test_all_peers_read_the_rules(town: Town) -> None:

@@ -165,7 +165,7 @@ def test_the_peers_own_group_may_write_as_after_fs_group(owner, group, is_accept
     [
         ("", "has no .keys."),
         ("keys = 1", "has no .keys."),
-        ("\x00", "is not UTF-8"),
+        ("\x00", "is not TOML"),
         (b"\xff", "is not UTF-8 at line 1"),
         ("use = 1\n[keys]\n", "at least one key"),
         (GOOD.replace("use = 1", "use = 2"), "use names key 2"),

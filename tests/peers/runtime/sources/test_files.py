@@ -360,10 +360,9 @@ def test_a_mistake_is_named_with_line_and_field(tmp_path: Path, text: str, said:
         read_services(tmp_path / "a.toml")
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_file_may_begin_with_a_byte_order_mark(tmp_path: Path, encoding: str) -> None:
+def test_a_file_may_begin_with_a_byte_order_mark(tmp_path: Path) -> None:
     """Notepad and PowerShell write one."""
-    (tmp_path / "a.toml").write_bytes(ORDERS.replace("one", "größe").encode(encoding))
+    (tmp_path / "a.toml").write_bytes(ORDERS.replace("one", "größe").encode("utf-8-sig"))
     [found] = read_services(tmp_path / "a.toml")
     assert found.id == "größe"
 

@@ -11,8 +11,8 @@ from typing import Protocol
 from gossamer.peers.balancing.policies import Pool, Target, Unknown
 from gossamer.peers.model import Instance
 
-# The instances that a call has tried, or their ids, which mean those of the own region.
-Barred = Collection[Instance | str]
+# The instances that a call has tried.
+Barred = Collection[Instance]
 
 
 # Exceptions that say nothing about the time that a call has taken.

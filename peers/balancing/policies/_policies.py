@@ -423,7 +423,7 @@ PICKERS: dict[str, PickerMaker] = {
 }
 
 
-# The spelling of the first version; and `nearest`, whose pickers get only the nearest instances.
+# A second spelling; and `nearest`, whose pickers get only the nearest instances.
 _SAME_PICKER = {"round_robin": "round-robin", "nearest": "p2c"}
 
 

@@ -58,7 +58,7 @@ async def test_they_are_never_chosen(peer: Peer, autojump_clock: MockClock) -> N
     """Also not as the last instance."""
     peer.deregister("jobs", "api")
     with pytest.raises(NoInstanceError):
-        peer.choose("jobs", portless=True)  # type: ignore[call-arg]
+        peer.choose("jobs")
     with pytest.raises(NoInstanceError), Balancer(peer, "jobs").call():
         pass
     with pytest.raises(BadInput, match="has no port"):

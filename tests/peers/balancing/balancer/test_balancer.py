@@ -42,12 +42,6 @@ def test_every_policy_gives_calls_to_instances(policy: PolicyName) -> None:
     assert balancer.statistics()["outstanding"] == 0
 
 
-def test_begin_takes_ids_as_in_earlier_versions() -> None:
-    balancer = Balancer(Shown(*map(instance, (1, 2, 3))), "orders", policy="p2c")
-    barred = {instance(1).id, instance(3).id}
-    assert {balancer.begin(None, barred=barred)[0].instance.port for _ in range(9)} == {2}
-
-
 async def test_a_call_is_a_block_of_either_kind() -> None:
     """`async with` does the same as `with`."""
     balancer = Balancer(Shown(instance(1)), "orders")

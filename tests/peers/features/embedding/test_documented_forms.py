@@ -5,6 +5,7 @@ import json
 import pytest
 
 import gossamer
+from gossamer.client import Client, attach
 from gossamer.testing import make_instance, memory_mesh
 
 
@@ -63,3 +64,15 @@ def test_weighted_random_chooses_weight_zero_only_if_all_have_it():
 )
 def test_choose_takes_objects_and_names_as_policies(peer, policy):
     assert peer.choose("payments", policy).id == "payments-1"
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize("name", ["all", "portless", "nearest"])
+def test_no_handle_chooses_with_an_argument_that_only_lookups_have(name):
+    config = gossamer.PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0")
+    with gossamer.run_in_thread(config) as peer:
+        url = f"http://{peer.info().http_address}"
+        with attach(url) as attached, Client(url) as client:
+            for handle in peer, attached, client:
+                with pytest.raises(gossamer.BadInput, match=f"no argument '{name}'"):
+                    handle.choose("orders", **{name: True})

@@ -35,10 +35,8 @@ def look(peer: Peer | ThreadedPeer) -> None:
     assert peer.choose("orders", tag="v2", metadata={"team": "a"}, zone="z1").port == 1
     assert {peer.choose("orders", near="z1").port for _ in range(20)} == {1}
     assert peer.choose("orders", near="z9").port in {1, 2, 3}
-    # Programs of earlier versions may pass `all`. It has no effect: `choose` returns only instances
-    # that are UP.
     peer.register("orders", port=4, status="DOWN", zone="z4")
-    assert peer.choose("orders", near="z4", all=True).port != 4
+    assert peer.choose("orders", near="z4").port != 4
 
     with pytest.raises(NoInstanceError, match="with tag 'v2' and tag '!v2' and team='b' can be"):
         peer.choose("orders", tag=["v2", "!v2"], metadata={"team": "b"})

@@ -1,8 +1,9 @@
 """Decides what a peer writes to its disk, and when; the disk itself does the writing.
 
 The peer's own part is written soon after each change, and the view (the parts of the other
-members) once a minute. Departed owners stay on disk while lookups show their instances, so a
-restart keeps these. Their parts are written soon after the departure.
+members) once a minute. A part with a lasting change is written and synced within two seconds.
+Departed owners stay on disk while lookups show their instances, so a restart keeps these. Their
+parts are written soon after the departure.
 No-ops count as changes of the local part, but frequent ones may wait for a minute.
 Broadcasts are never written; the number of the last own one is, within a minute.
 
@@ -25,7 +26,14 @@ from gossamer.gossip import (
     PartingOrdered,
     Reason,
 )
-from gossamer.peers.state.records import BROADCASTS, InstanceKey, NoopDecisions
+from gossamer.peers.state.records import (
+    BROADCASTS,
+    REMOTE_OPS,
+    InstanceKey,
+    NoopDecisions,
+    family_of,
+    has_lasting,
+)
 
 from ._content import PartChange, WriteBatch
 from ._identity import StoredIdentity
@@ -46,6 +54,7 @@ from ._local_metadata import (
     departed,
 )
 from ._saved_state import SavedState
+from ._schedule import Schedule
 
 K = TypeVar("K")
 
@@ -54,13 +63,7 @@ WRITE_DELAY = 0.05
 SIGN_INTERVAL = 1.0
 """The seconds between two updates of `StoredIdentity.signed`."""
 # In seconds.
-_VIEW_INTERVAL = 60.0
-_MEMBERS_INTERVAL = 2.0
 _UPTIME_INTERVAL = 600
-# All members are written together, so the interval grows with their number.
-_INTERVAL_PER_MEMBER = 0.01
-# Within this time after the start, some peer publishes each key from the disk that still counts.
-_PLACED_WITHIN = 300.0
 # The records of other members in one write, and the number that each part counts as besides.
 _BATCH, _OF_PART = 1000, 10
 # Keys noted for one part beyond its number of records, such as keys of deleted records.
@@ -194,9 +197,10 @@ class Journal:
             self._unwritten.note_all([UNPLACED])
         self._own = gossip.name, CHECKS, MESH, UNPLACED, NOOPS
         self._written_members: tuple[object, ...] | None = None
-        self._view_at, self._placed_at = now + _VIEW_INTERVAL, now + _PLACED_WITHIN
-        self.periodic_at = now + self._members_interval()
-        """When to call `periodic_batches` next."""
+        self._schedule = Schedule(len(gossip.members), now)
+        # The owners with lasting changes that are not synced yet, and whether these ended a
+        # remote op.
+        self._lasting: dict[str, bool] = {}
         self.revision = 1
         """Grows with each change of the local part."""
         self.has_written_view = False
@@ -205,6 +209,11 @@ class Journal:
         self._noops.restore(kept, now)
 
     deadline = float("inf")
+
+    @property
+    def periodic_at(self) -> float:
+        """When to call `periodic_batches` next."""
+        return self._schedule.turn_at
 
     def tick(self, now: float) -> None:
         """Do nothing: the disk has a clock of its own."""
@@ -217,6 +226,7 @@ class Journal:
                     if owner == self._gossip.name:
                         self._unwritten.note(owner, operations)
                 case PartChanged(owner, operations):
+                    self._note_lasting(owner, operations)
                     if owner == self._gossip.name:
                         self._note_own(owner, operations)
                         self.definitions.remove_ended(operations)
@@ -228,7 +238,7 @@ class Journal:
                     self._unwritten.note(owner)
                 case PartingOrdered():
                     self._written_members = None
-                    self.periodic_at = now + self._members_interval()
+                    self._schedule.delay_members(len(self._gossip.members), now)
                 case MeshLeft():
                     self._head = (0, 0)
                     self._gossip.recall(*self._head, is_new=True)
@@ -246,6 +256,12 @@ class Journal:
                     self._gossip.recall(0, 0)  # this disk has been in that mesh before
             if self._head is not None and self._gossip.joined:
                 self._note_own(self._gossip.name, ())
+
+    def _note_lasting(self, owner: str, operations: Sequence[Operation]) -> None:
+        if any(value is None and family_of(key) == REMOTE_OPS for key, value in operations):
+            self._lasting[owner] = True
+        elif owner not in self._lasting and has_lasting(operations):
+            self._lasting[owner] = False
 
     # Else a newcomer would note each key of the mesh.
     def _is_whole(self, owner: str, operations: Sequence[Operation]) -> bool:
@@ -291,14 +307,32 @@ class Journal:
         return [self._completed(change) for change in changes if change is not None]
 
     def periodic_batches(self, now: float) -> Iterator[WriteBatch]:
-        """Yield what is due: the members, which a restart needs to find the mesh, or the view."""
+        """Yield what is due: lasting changes, then the members or the view."""
         if now < self.periodic_at:
             return
-        self.periodic_at = now + self._members_interval()
-        if now >= self._view_at:
-            if self._view_at >= self._placed_at:
+        are_members_due = self._schedule.begin_turn(len(self._gossip.members), now)
+        yield from self._lasting_batches()
+        if are_members_due:
+            yield from self._members_or_view(now)
+
+    def _lasting_batches(self) -> Iterator[WriteBatch]:
+        if not self._lasting:
+            return
+        owners, is_joined = self._lasting, self._gossip.joined
+        # What this turn cannot write needs the next sync too. The local part has its own writes.
+        left_out = (owner for owner in owners if owner == self._gossip.name or not is_joined)
+        self._lasting = {owner: False for owner in left_out if owner in self._unwritten}
+        if is_joined:
+            # The result of an ended remote op is in an ordinary record of some other part.
+            also = self._gossip.parts if any(owners.values()) else ()
+            yield from self._part_batches([*also, *owners])
+        yield WriteBatch(synced=True)
+
+    def _members_or_view(self, now: float) -> Iterator[WriteBatch]:
+        if self._schedule.is_view_due(now):
+            if self._schedule.are_keys_placed:
                 self._drop_unplaced()
-            self._view_at = now + _VIEW_INTERVAL
+            self._schedule.delay_view(now)
             self._collect_noops()
             if NOOPS in self._unwritten or self._gossip.name in self._unwritten:
                 self._disk.write_soon()
@@ -315,16 +349,19 @@ class Journal:
         """Yield the changed parts of others, a few at a time so that own changes need not wait."""
         if not self._gossip.joined:
             return  # the disk still has records that this peer lacks
+        yield from self._part_batches(self._unwritten)
+        self.has_written_view = True
+        yield from self.member_batches(now)
+
+    def _part_batches(self, changed: Iterable[str]) -> Iterator[WriteBatch]:
         # First the keys that the following batches would remove.
         if changes := self._unplaced.update(self._is_safe):
             self._unwritten.note(UNPLACED, changes)
         if UNPLACED in self._unwritten and (change := self._unwritten.pop_changes(UNPLACED)):
             yield WriteBatch((change,))
-        owners = iter(self._unwritten)
+        owners = iter(changed)
         while (batch := self._take_some(owners)) is not None:
             yield batch
-        self.has_written_view = True
-        yield from self.member_batches(now)
 
     def member_batches(self, now: float) -> Iterator[WriteBatch]:
         """Yield the addresses of the members and the mesh's uptime, if they have changed."""
@@ -360,10 +397,6 @@ class Journal:
         self._unwritten.note_all([*(change.owner for change in batch.changes), *batch.dropped])
         if batch.members is not None:
             self._written_members = None
-
-    def _members_interval(self) -> float:
-        interval = max(_MEMBERS_INTERVAL, _INTERVAL_PER_MEMBER * len(self._gossip.members))
-        return min(interval, _VIEW_INTERVAL)
 
     def _collect_noops(self) -> None:
         if changes := self._noops.update():

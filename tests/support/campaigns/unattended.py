@@ -37,8 +37,8 @@ _SLOW_POLLING = (
     "gossip.replication._replicas._REAP_INTERVAL",
     "peers.runtime.network._seeds._PERIOD",
     "peers.runtime.storage._disk_writer.SIGN_INTERVAL",
-    "peers.state.disk._journal._MEMBERS_INTERVAL",
-    "peers.state.disk._journal._VIEW_INTERVAL",
+    "peers.state.disk._schedule._TURN_INTERVAL",
+    "peers.state.disk._schedule._VIEW_INTERVAL",
     "peers.state.history._convergence.PERIOD",
     "peers.system.log._rate_limits._LOOK_AGAIN",
 )

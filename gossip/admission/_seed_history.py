@@ -3,6 +3,7 @@
 - Seeds without disks that restart together found a new mesh, our *successor*. A mesh is one if it
   was founded after we last heard our seeds, by peers with their names and addresses or at the
   present addresses of a seed name, and no `gossamer part` had moved those seeds.
+  Of a generated name only the host counts, and behind a seed name not even that.
   A peer that restarted with them has not heard them yet, and consults its disk instead.
 - A seed name that led to lost members, and now leads only to live ones, shows a replaced fleet.
 - A seed name that gets other addresses later is no request to merge with the mesh there.
@@ -18,10 +19,10 @@ from typing import NamedTuple
 
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.messages import Founder, Greeting
-from gossamer.gossip.state import Address, Member, Status, is_loopback
-from gossamer.gossip.util import BoundedMap
+from gossamer.gossip.state import Address, Member, Status, format_address, is_loopback
+from gossamer.gossip.util import BoundedMap, is_generated_name
 
-from ._earlier_mesh import EarlierMesh
+from ._earlier_mesh import EarlierMesh, lasting_identity
 
 _IP_ADDRESS = re.compile(r"\[.*|[\d.]+(:\d+)?|[\da-fA-F]*:[\da-fA-F]*:.*")
 _NAMES_LIMIT = 256
@@ -32,6 +33,12 @@ _RESTARTED_TOGETHER = 3600.0
 
 Lines = Sequence[tuple[str, Sequence[Address]]]
 """The text and the addresses of each line of a seed file."""
+
+
+def _is_run_of(founder: Founder, name: str, address: Address) -> bool:
+    """Whether a founder is the peer with this name and address, or another run of it."""
+    known = lasting_identity(name, format_address(address))
+    return known == lasting_identity(founder.name, format_address(founder.address))
 
 
 class _Sighting(NamedTuple):
@@ -98,7 +105,8 @@ class _Seed:
         earlier = [
             sighting
             for sighting in self.sightings.values()
-            if (sighting.member.name, sighting.advertised) == (founder.name, founder.address)
+            if sighting.advertised == founder.address
+            and _is_run_of(founder, sighting.member.name, sighting.advertised)
         ]
         # A newcomer may have learned of a seed only after its end. It is known to have lived at its
         # start, and one address has one process at a time.
@@ -222,12 +230,15 @@ class SeedHistory(Component):
             return False
         if seed.is_name and seed.text in (earlier.seeds or ()):
             # Its hosts may have new addresses, as pods do.
-            return founder.name in (*earlier.members, *earlier.departed_names.values())
+            names = (*earlier.members, *earlier.departed_names.values())
+            return founder.name in names or is_generated_name(founder.name)
         return earlier.had_member(founder.name, founder.address)
 
     def _was_member(self, founder: Founder) -> bool:
         if (row := self._table.get(founder.name)) is not None:
             return row.told == founder.address
+        if any(_is_run_of(founder, row.name, row.told) for row in self._table):
+            return True
         return self._earlier.had_member(founder.name, founder.address)
 
     def forget_earlier_mesh(self) -> None:

@@ -85,8 +85,8 @@ async def test_a_decision_stays_on_disk_when_its_owner_has_applied_it(
 ):
     async with open_town() as town:
         _, owner, operator = peers = await _seed_and_others(town, tmp_path, 2)
-        for id in "ab":
-            owner.register("orders", id=id, port=1)
+        for name in "ab":
+            owner.register("orders", id=name, port=1)
         await trio.sleep(65)
         assert all_see(peers, "orders", "a", "b")
         if decision == "override":

@@ -27,6 +27,7 @@ def test_the_changelog_begins_with_this_version_and_the_last_release():
         "tests/cluster/shell.py",
         "tests/deploy/test_chart.py",
         "tests/promises/behavior.py",
+        "tests/promises/test_stored_*.py",
     ],
 )
 def test_the_last_release_is_the_one_to_compare_with(pattern):

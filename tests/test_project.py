@@ -168,7 +168,7 @@ def test_a_peer_imports_only_what_it_uses(front: str) -> None:
         "runtime.sources", "runtime.storage", "state.disk", "system.http",
     )  # fmt: skip
     assert all((ROOT / "peers" / each.replace(".", "/")).is_dir() for each in packages)
-    spared = ["gossamer._moved", *(f"gossamer.peers.{each}" for each in packages)]
+    spared = [f"gossamer.peers.{each}" for each in packages]
     spared += ["cryptography", "h11", "prometheus_client", "sqlite3", "xml.etree"]
     spared += ["importlib.metadata"]
     done = subprocess.run(

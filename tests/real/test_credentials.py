@@ -263,7 +263,6 @@ def turn_on_tokens(site):
 
 def turn_on_tls(site):
     site.create_certificates()
-    site.restart_clients("https", "http")
     site.restart_peers()
     site.assert_clients_are_attached()
     site.restart_clients("https")

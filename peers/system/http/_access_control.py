@@ -48,6 +48,8 @@ class RemoteEnd:
     """Whether only this machine reaches the listener."""
     encrypted: bool = False
     """Whether the connection has TLS."""
+    skips_tls: bool = False
+    """Whether it sends plain text to a port with TLS, as it may from loopback."""
     certificate: Callable[[], tuple[str, ...]] = tuple
     """Returns the names in its certificate, which a trusted authority has signed."""
 

@@ -125,6 +125,8 @@ class Connection:
 
     async def _converse(self) -> None:
         self._expect("idle", self._limits.head_time)
+        if isinstance(self._stream, TlsStream) and await self._stream.is_skipped():
+            self._admission.note_skipped_tls()
         try:
             while (head := await self._receive_head()) is not None:
                 self._counts["requests"] += 1

@@ -3,6 +3,7 @@
 import re
 import zlib
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import lru_cache
 from ipaddress import ip_address
 from weakref import WeakValueDictionary
@@ -56,6 +57,10 @@ class RequestAdmission:
         self._has_all_rights = False
         # A mount may ask for the caller even if the request is refused before it is identified.
         begin_request(_ANONYMOUS)
+
+    def note_skipped_tls(self) -> None:
+        """Note that the client has begun without TLS, although the port offers it."""
+        self._client = replace(self._client, encrypted=False, skips_tls=True)
 
     def check_framing(self, head: h11.Request) -> None:
         """Raise for a request whose end is ambiguous, or whose body is too large to read."""
@@ -188,8 +193,8 @@ def _answer_for_all(request: Request) -> Response:
 #    rebinding), and the browser then takes the peer for the page's own server. TLS prevents that,
 #    since the peer has no certificate for evil.example. Without TLS, `Host` must be an IP address,
 #    `localhost`, `*.localhost`, or a name without a dot, which is a local one (/etc/hosts). This
-#    holds for all requests to a loopback listener, and for changes with an `Origin`. An API may
-#    add names that no public DNS has. Else 403.
+#    holds for all requests to a loopback listener or to a port with TLS, and for changes with an
+#    `Origin`. An API may add names that no public DNS has. Else 403.
 # 2. A request other than GET, HEAD or OPTIONS that has an `Origin` must come from the same host and
 #    port to which it is sent, and from a page with TLS if it has TLS itself. Browsers send
 #    `Origin` with every such request, programs never do. Proxies name the original host in
@@ -235,10 +240,12 @@ def check_origin(
         elif name == b"content-type":
             content_type = value
     changes = method not in _SAFE
-    can_be_rebound = client.loopback or (changes and origin)
+    can_be_rebound = client.loopback or client.skips_tls or (changes and origin)
     is_foreign = can_be_rebound and host and not client.encrypted and not is_local(host)
     if is_foreign and not re.fullmatch(own_hosts, host.lower()):
         why = "listens on loopback" if client.loopback else "has no TLS here"
+        if client.skips_tls:
+            why, remedy = "got plain HTTP", "use https://, or 127.0.0.1 or localhost"
         raise HttpError(
             403,
             f"This peer {why} and does not accept the host name {_show(host)}; {remedy}.",

@@ -1,8 +1,8 @@
 """TLS on the server's side of one connection.
 
 The server reads the first bytes before the handshake: a client that speaks plain HTTP gets an
-answer that it understands. Handshakes take turns, since each one blocks the event loop for some
-milliseconds, in which the peer answers no ping.
+answer that it understands, or is served if it may skip TLS. Handshakes take turns, since each one
+blocks the event loop for some milliseconds, in which the peer answers no ping.
 """
 
 import logging
@@ -44,7 +44,10 @@ def speaks_tls(opening: bytes | bytearray) -> bool:
 
 
 class TlsStream(trio.abc.HalfCloseableStream):
-    """A stream that is encrypted; the handshake begins with the first call that needs it."""
+    """A stream that is encrypted; the handshake begins with the first call that needs it.
+
+    With `is_optional`, it passes plain text if the client begins with that.
+    """
 
     def __init__(
         self,
@@ -52,6 +55,8 @@ class TlsStream(trio.abc.HalfCloseableStream):
         context: ssl.SSLContext,
         turns: FairScheduler,
         address: str,
+        *,
+        is_optional: bool = False,
     ) -> None:
         self.transport = transport
         self._ahead = _ReadAhead(transport)
@@ -62,10 +67,17 @@ class TlsStream(trio.abc.HalfCloseableStream):
             server_side=True,
             https_compatible=True,
         )
+        self._inner: trio.abc.Stream = self._tls
+        self._is_optional = is_optional
         self._turns = turns
         self._address = address
         self._is_open = False
         self._names: tuple[str, ...] | None = None
+
+    async def is_skipped(self) -> bool:
+        """Wait for the client's first bytes, and return whether the connection has no TLS."""
+        await self._open()
+        return self._inner is not self._tls
 
     def certificate(self) -> tuple[str, ...]:
         """Return the names in the client's certificate, which a trusted authority has signed."""
@@ -81,17 +93,17 @@ class TlsStream(trio.abc.HalfCloseableStream):
         """As in `trio.abc.Stream`."""
         await self._open()
         with self._explained():
-            return await self._tls.receive_some(max_bytes)
+            return await self._inner.receive_some(max_bytes)
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
         """As in `trio.abc.Stream`."""
         await self._open()
         with self._explained():
-            await self._tls.send_all(data)
+            await self._inner.send_all(data)
 
     async def wait_send_all_might_not_block(self) -> None:
         """As in `trio.abc.Stream`."""
-        await self._tls.wait_send_all_might_not_block()
+        await self._inner.wait_send_all_might_not_block()
 
     async def send_eof(self) -> None:
         """Close the sending half of the transport; each answer marks its own end."""
@@ -99,13 +111,17 @@ class TlsStream(trio.abc.HalfCloseableStream):
 
     async def aclose(self) -> None:
         """As in `trio.abc.Stream`."""
-        await self._tls.aclose()
+        await self._inner.aclose()
 
     async def _open(self) -> None:
         if self._is_open:
             return
         opening = await self.transport.receive_some(_RECEIVE_BYTES)
+        self._ahead.first = bytes(opening)
         if opening and not speaks_tls(opening):
+            if self._is_optional:
+                self._inner, self._names, self._is_open = self._ahead, (), True
+                return
             if opening.startswith(_HTTP_2):  # such a client cannot show the answer
                 extra = {"about": self._address, "topic": "tls"}
                 _log.warning(
@@ -114,7 +130,6 @@ class TlsStream(trio.abc.HalfCloseableStream):
             await self.transport.send_all(_REFUSAL)
             raise trio.BrokenResourceError("the client does not speak TLS")
         await self._turns.take_turn()
-        self._ahead.first = bytes(opening)
         try:
             with self._explained():
                 await self._tls.do_handshake()

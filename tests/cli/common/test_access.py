@@ -103,9 +103,14 @@ def test_another_name_than_the_certificate_has_is_named(url: str, files: Path) -
     assert "use a name or address that the certificate contains" in ended.err
 
 
-def test_the_wrong_scheme_is_named(url: str) -> None:
-    """For https and http confused in either direction, the error names the right one."""
-    assert "https://" in gossamer("members", http=url.replace("https", "http")).err
+def test_a_local_command_needs_its_token_but_no_tls(url: str) -> None:
+    plain = url.replace("https", "http")
+    assert "closed" in gossamer("members", http=plain, GOSSAMER_TOKEN=TOKEN).out
+    assert "needs a token" in gossamer("members", http=plain).err
+
+
+def test_the_wrong_scheme_is_named() -> None:
+    """For https at a port without TLS, the error names the right scheme."""
     with run_in_thread(PeerConfig(name="open", bind="127.0.0.1:0", http="127.0.0.1:0")) as peer:
         assert peer.http_address is not None
         plain = f"https://127.0.0.1:{peer.http_address[1]}"

@@ -14,7 +14,7 @@ from virtual.http_wire import HttpLab, Wire, open_peer_lab
 from virtual.whole_peers import open_town
 
 from gossamer.peers import ConfigError, PeerConfig
-from gossamer.peers.runtime.access import Authenticator
+from gossamer.peers.runtime.access import Authenticator, add_token
 
 
 @pytest.fixture
@@ -75,6 +75,53 @@ async def test_who_speaks_the_other_protocol_is_told(
         with pytest.raises(trio.BrokenResourceError):
             await encrypt(lab.connect(), server).get("/v1/info")
     assert "a client used https://, but this peer has no setting http_cert" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("address", "status"), [("127.0.0.1", 401), ("127.8.9.1", 401), ("::1", 401), ("10.0.0.7", 400)]
+)
+async def test_only_loopback_may_skip_tls_and_it_still_needs_a_token(
+    server, tmp_path, address, status
+):
+    token = add_token(str(tmp_path / "tokens"), "ops", ["all"])
+    settings = {"http_cert": server, "http_key": server, "http_token_file": tmp_path / "tokens"}
+    async with open_http_lab(**settings, http_client_ca=server) as (lab, _):
+        assert (await lab.connect(address=address).get("/v1/services")).status == status
+        header = {"Authorization": f"Bearer {token}"}
+        plain = await lab.connect(address=address).ask("GET", "/v1/services", **header)
+        assert (plain.status == 200) is (status == 401)
+        encrypted = encrypt(lab.connect(address=address), server)
+        assert (await encrypted.ask("GET", "/v1/services", **header)).status == 200
+
+
+async def test_skipping_tls_does_not_skip_the_client_certificate(server):
+    async with open_http_lab(http_cert=server, http_key=server, http_client_ca=server) as (lab, _):
+        reply = await lab.connect(address="127.0.0.1").get("/v1/services")
+        assert (reply.status, b"needs a client certificate" in reply.body) == (403, True)
+
+
+async def test_a_read_without_tls_cannot_be_rebound(server):
+    async with open_http_lab(http_cert=server, http_key=server) as (lab, _):
+        await lab.connect(address="127.0.0.1").ask("PUT", "/v1/services/a/instances/a", {"port": 1})
+        plain, wire = (lab.connect(loopback=False, address="127.0.0.1") for _ in range(2))
+        encrypted = encrypt(wire, server)
+        for _ in range(3):  # the server prepares a request that comes again
+            assert (await encrypted.ask("GET", "/v1/services/a", Host="peer.example")).status == 200
+            reply = await plain.ask("GET", "/v1/services/a", Host="peer.example")
+            assert (reply.status, b"use https://" in reply.body) == (403, True)
+            assert (await plain.ask("GET", "/v1/services/a", Host="localhost")).status == 200
+
+
+async def test_a_silent_local_client_counts_as_a_connection_until_its_timeout(
+    server, autojump_clock
+):
+    async with open_http_lab(http_cert=server, http_key=server) as (lab, _):
+        wire = lab.connect(address="127.0.0.1")
+        await trio.sleep(1)
+        assert lab.statistics()["connections_open"] == 1
+        with trio.fail_after(10):
+            assert await wire.is_closed()
+        assert lab.statistics()["timeouts"] == 1
 
 
 async def test_a_handshake_that_does_not_end_is_ended(

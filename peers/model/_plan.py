@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 STILL_RUNNING = "an earlier call has not returned, and no other starts until it does"
 """Ends the output of a check whose function hangs."""
+_RESPONSE_LENGTH = 1000
 
 
 class LocalRegistry(Protocol):
@@ -62,6 +63,16 @@ class CheckTarget(NamedTuple):
     """The registry; None outside a peer."""
     ip: str | None = None
     """The IP address to connect to if `address` is a host name; None means to resolve the name."""
+
+
+def response_in(error: BaseException) -> str:
+    """Return the notes of a check's error; they are logged, and never published."""
+    return for_log(" ".join(vars(error).get("__notes__", ())))
+
+
+def for_log(response: str) -> str:
+    """Return the beginning of a response to a check, in one line."""
+    return " ".join(response.split())[:_RESPONSE_LENGTH]
 
 
 @runtime_checkable

@@ -4,12 +4,15 @@ Functions need no trio, which does not run under gevent.
 """
 
 import inspect
+import logging
 from functools import partial
 from typing import Any
 
-from gossamer.peers.model import Check, CheckStatus, CheckTarget, Instance
+from gossamer.peers.model import Check, CheckStatus, CheckTarget, Instance, response_in
 
 from .loops import awaiting, run_in_trio
+
+_log = logging.getLogger("gossamer")
 
 CheckResult = tuple[CheckStatus, str]
 
@@ -22,6 +25,7 @@ class ProgramCheck:
     def __init__(self, check: Any, timeout: float) -> None:
         self._check, self._timeout = check, timeout
         self._await = awaiting(timeout)
+        self._logged = ""
 
     def call(self) -> object:
         """Call a check that is a function, and return its result."""
@@ -41,6 +45,9 @@ class ProgramCheck:
         except BaseException as error:  # noqa: BLE001 - any error of the program fails its check
             is_warning = any(kind.__name__ == "CheckWarning" for kind in type(error).__mro__)
             output = str(error)[:_OUTPUT_LENGTH] or type(error).__name__
+            if (response := response_in(error)) and response != self._logged:
+                _log.warning("a check got %s: %s", output, response)
+                self._logged = response
             return "warning" if is_warning else "critical", output
         if result is False:
             return "critical", "the check returned False"

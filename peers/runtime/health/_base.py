@@ -2,11 +2,13 @@
 
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 import trio
 
 from gossamer.peers.model import CheckTarget, check_port, clean_address, format_address
+
+Error = TypeVar("Error", bound=Exception)
 
 
 class CheckFailed(Exception):
@@ -37,6 +39,16 @@ def describe(error: BaseException) -> str:
         return str(error) or type(error).__name__
     except Exception:  # noqa: BLE001
         return type(error).__name__
+
+
+def with_response(error: Error, response: str) -> Error:
+    """Attach what the service has sent to an error, for the local log alone.
+
+    All peers see the text of the error, and error pages quote passwords.
+    """
+    if response:
+        error.add_note(response)
+    return error
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,5 +1,6 @@
 """The log lines about one instance's checks, for a peer and for `gossamer exec --http`."""
 
+import logging
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
@@ -53,6 +54,23 @@ class CheckLog:
         if is_due and self._deferred_warning is not None:
             self._deferred_warning()
             self._deferred_warning = None
+
+
+class ResponseLog:
+    """Logs what a service sends with the failures of one check, whenever that changes."""
+
+    def __init__(self) -> None:
+        self._quiet_until = trio.current_time() + _STARTUP_TIME
+        self._logged: tuple[CheckResult, int] | None = None
+
+    def note_result(self, result: CheckResult, *, is_starting: bool) -> None:
+        """Log the response in a result, unless the last one was the same."""
+        is_normal = is_starting and trio.current_time() < self._quiet_until
+        level = logging.INFO if is_normal else logging.WARNING
+        if result.response and (result, level) != self._logged:
+            extra = {"event": "CheckResponse", "about": result.output}
+            logger.log(level, "a check got %s: %s", result.output, result.response, extra=extra)
+        self._logged = result, level
 
 
 def log_context(peer: str, subject: tuple[str, str]) -> tuple[str, Mapping[str, object]]:

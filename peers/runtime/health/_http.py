@@ -3,21 +3,30 @@
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from string import punctuation
 from urllib.parse import quote, urlsplit
 
 import trio
 
 from gossamer.gossip import show_value
-from gossamer.peers.model import BadInput, CheckTarget, check_text, check_unicode, numeric
+from gossamer.peers.model import (
+    BadInput,
+    CheckTarget,
+    check_text,
+    check_unicode,
+    numeric,
+    response_in,
+)
 
-from ._base import CheckAddress, CheckFailed, CheckWarning, authority
+from ._base import CheckAddress, CheckFailed, CheckWarning, authority, with_response
 from ._kinds import connect, encrypt
 
 # The characters of methods and of names of headers (RFC 9110, 5.6.2).
 _WORD = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _PATH_MOST = 8192
 _TOO_MANY_REQUESTS = 429
+_PHRASES = {status.value: status.phrase for status in HTTPStatus}
 
 
 class Redirected(CheckFailed):
@@ -63,7 +72,7 @@ class HttpCheck(CheckAddress):
         make_request(self.method, self.path, self.headers, self.body)
 
     async def run(self, target: CheckTarget) -> str:
-        """Send the request, and return the status and the beginning of the body."""
+        """Send the request, and return the status; the body of a failure is a note of the error."""
         from ._http_request import request_bytes, send_request
 
         address, port = self.of(target)
@@ -79,18 +88,21 @@ class HttpCheck(CheckAddress):
             try:
                 answer = await send_request(stream, request)
             except CheckFailed as error:
-                raise CheckFailed(f"{asked}: no valid response: {error}") from None
-        said = f"{asked}: {answer.status} {answer.reason}".rstrip()
-        said += f": {answer.body}" if answer.body else ""
-        if answer.status == _TOO_MANY_REQUESTS:
-            raise CheckWarning(said)
+                failure = CheckFailed(f"{asked}: no valid response: {error}")
+                raise with_response(failure, response_in(error)) from None
+        # Some servers put the message of an error into their own reason phrase.
+        phrase = _PHRASES.get(answer.status, "")
+        said = f"{asked}: {answer.status} {phrase}".rstrip()
+        if 200 <= answer.status < 300:
+            return said
+        own_phrase = "" if answer.reason.lower() == phrase.lower() else answer.reason
+        response = ": ".join(filter(None, (own_phrase, answer.body)))
         if answer.location:
             moved = Redirected(said)
             moved.status, moved.location = answer.status, answer.location
-            raise moved
-        if not 200 <= answer.status < 300:
-            raise CheckFailed(said)
-        return said
+            raise with_response(moved, response)
+        kind = CheckWarning if answer.status == _TOO_MANY_REQUESTS else CheckFailed
+        raise with_response(kind(said), response)
 
     # Some servers require a name in the handshake of TLS, where an address is not allowed.
     def _server_name(self, address: str) -> str:

@@ -11,9 +11,9 @@ import trio
 from gossamer.peers.model import BadInput
 from gossamer.peers.system.http_client import HttpExchange, encode_request
 
-from ._base import CheckFailed
+from ._base import CheckFailed, with_response
 
-# In bytes and seconds: the part of an answer's body that becomes the output.
+# In bytes and seconds: the part of an answer's body that is read, for the log.
 _BODY_MOST = 4096
 _BODY_TIME = 0.5
 _REDIRECTS = (301, 302, 303, 307, 308)
@@ -68,8 +68,11 @@ async def send_request(stream: trio.abc.Stream, request: bytes) -> CheckAnswer:
     try:
         await exchange.send(request)
         await exchange.receive_head()
-    except (trio.BrokenResourceError, h11.RemoteProtocolError) as error:
+    except trio.BrokenResourceError as error:
         raise CheckFailed(str(error.__cause__ or error)) from None
+    except h11.RemoteProtocolError as error:
+        why, _, quoted = str(error).partition(": ")
+        raise with_response(CheckFailed(why), quoted) from None
     location = exchange.header("location") if exchange.status in _REDIRECTS else ""
     body = bytearray()
     # An error in the body does not change the result of the check.

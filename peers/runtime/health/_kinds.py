@@ -127,7 +127,7 @@ class UdpCheck(CheckAddress):
         check_unicode("send", self.send)
 
     async def run(self, target: CheckTarget) -> str:
-        """Send one datagram; return the response, or an empty string if none comes."""
+        """Send one datagram; the output says whether a response has come, but not its content."""
         host, port = self.of(target)
         if (simulated := checking_host.get()) is not None and simulated.simulates(host):
             raise CheckFailed(f"cannot reach {show(host, port)}: a test mesh serves no UDP")
@@ -142,8 +142,8 @@ class UdpCheck(CheckAddress):
                 await socket.connect(address)
                 await socket.send(self.send.encode())
                 with trio.move_on_after(min(_PATIENCE, left / 2)):
-                    answer = await socket.recv(_ANSWER_MOST)
-                    return answer.decode(errors="replace").strip()
+                    await socket.recv(_ANSWER_MOST)
+                    return f"{show(host, port)} has responded"
         except OSError as error:
             raise CheckFailed(f"cannot reach {show(host, port)}: {reason(error)}") from None
         return ""

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import trio
 
-from gossamer.peers.model import STILL_RUNNING, CheckPlan, CheckTarget
+from gossamer.peers.model import STILL_RUNNING, CheckPlan, CheckTarget, response_in
 
 from ._base import CheckAddress, CheckWarning, CheckWrapper, describe
 from ._function import FunctionCheck
@@ -148,9 +148,9 @@ async def _try(plan: CheckPlan, target: CheckTarget, scope: trio.CancelScope) ->
             # Checks of users may return None.
             return CheckResult("passing", (output or "")[:OUTPUT_MOST])
         except CheckWarning as warning:
-            return CheckResult("warning", describe(warning)[:OUTPUT_MOST])
+            return CheckResult("warning", describe(warning)[:OUTPUT_MOST], response_in(warning))
         # Each error of a user's function means that the service is not well; `sys.exit` must not
         # end the peer.
         except (Exception, SystemExit) as error:  # noqa: BLE001
-            return CheckResult("critical", describe(error)[:OUTPUT_MOST])
+            return CheckResult("critical", describe(error)[:OUTPUT_MOST], response_in(error))
     return None

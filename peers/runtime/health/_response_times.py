@@ -31,6 +31,8 @@ class CheckResult(NamedTuple):
     status: CheckStatus
     """`passing`, `warning` or `critical`."""
     output: str
+    response: str = ""
+    """What the service has sent with a failure; only the local log shows it."""
 
 
 class ResponseTimes:

@@ -60,7 +60,7 @@ class HttpExchange:
             self._head, self._received = self._received[: end.end()], self._received[end.end() :]
             status = _STATUS.match(self._head)
             if status is None:
-                raise h11.RemoteProtocolError(f"{self._head[:40]!r} is not an HTTP/1.1 response")
+                raise h11.RemoteProtocolError(f"it is not HTTP/1.1: {self._head[:40]!r}")
             self.status, self.reason = int(status[1]), (status[2] or b"").decode("latin-1")
 
     def header(self, name: str) -> str:

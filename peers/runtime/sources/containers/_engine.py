@@ -37,6 +37,7 @@ from ._options import read_engine
 from ._registrator_variables import (
     Unclaimed,
     container_in_id,
+    failure_output,
     has_address,
     name_of,
     network_of,
@@ -306,9 +307,12 @@ class ContainerSource(RemoteSource):
             container = self._containers[name]
             if offers and (variables := withheld_variables(container, self._options)):
                 yield (
-                    f"container {name_of(container)}: not publishing variables that look like"
-                    f" secrets: {', '.join(variables)}; to publish one as metadata, make it a label"
+                    f"container {name_of(container)}: not publishing {', '.join(variables)}; to"
+                    " publish one as metadata, make it a label, or add env-metadata=NAME to the"
+                    " engine's URL"
                 )
+            if offers and (output := failure_output(container)):
+                yield f"container {name_of(container)}: its health check printed: {output}"
             for offer in offers:
                 address, port = offer.registration.address, offer.registration.port
                 if address is None and is_bridged:

@@ -16,6 +16,8 @@ class EngineOptions(NamedTuple):
     """Only ports with a variable for the name."""
     no_env_metadata: bool = False
     """Metadata from labels alone."""
+    env_metadata: frozenset[str] = frozenset({"version"})  # traffic rules read it
+    """Else: the keys of the metadata that the environment may give."""
     network: str | None = None
     """The containers' own addresses in this network; empty for the only one of each container."""
     address: str | None = None
@@ -56,6 +58,9 @@ def _read_options(query: str) -> EngineOptions:
                 options = options._replace(explicit=True)
             case "no-env-metadata", "":
                 options = options._replace(no_env_metadata=True)
+            case "env-metadata", _:
+                keys = (key.strip().lower().removeprefix("service_") for key in value.split(","))
+                options = options._replace(env_metadata=options.env_metadata.union(keys))
             case "network", _:
                 options = options._replace(network=value)
             case "address", _:
@@ -67,7 +72,8 @@ def _read_options(query: str) -> EngineOptions:
                 option = f"{name}={value}" if value else name
                 raise ConfigError(
                     "containers",
-                    f"containers has no option {option!r}: its URL takes"
-                    " explicit, no-env-metadata, network[=NAME] and address=HOST, joined by &",
+                    f"containers has no option {option!r}: its URL takes explicit,"
+                    " env-metadata=NAMES, no-env-metadata, network[=NAME] and address=HOST,"
+                    " joined by &",
                 )
     return options

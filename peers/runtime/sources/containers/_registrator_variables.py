@@ -12,7 +12,8 @@ The variables stand in the environment or in the labels of the container, and la
 
 Each published port is one instance, and so is each port of a container in the host's network that
 its image exposes or its variables name. The option `network` does the same for other networks.
-Metadata reaches every peer and disk, so environment variables that look like secrets are withheld.
+Metadata reaches every peer and disk, and the environment has secrets: of its variables, only those
+in the option `env-metadata` become metadata.
 """
 
 import re
@@ -27,11 +28,11 @@ from gossamer.peers.model import (
     InstanceStatus,
     KnownStatus,
     Registration,
+    for_log,
     is_loopback,
 )
 from gossamer.peers.runtime.sources import SourceInstance
 
-from ._credentials import is_secret_name, is_secret_value
 from ._options import DEFAULT_OPTIONS, EngineOptions
 
 _PREFIX = "SERVICE_"
@@ -178,12 +179,11 @@ def _why_no_port(container: Mapping[str, Any], port: int | None, options: Engine
 
 
 def withheld_variables(container: Mapping[str, Any], options: EngineOptions) -> list[str]:
-    """Return the names of the environment variables that are withheld as credentials."""
+    """Return the names of the environment variables that the user may expect as metadata."""
     if options.no_env_metadata:
         return []
-    return sorted(
-        name for name, value in _environment(container["Config"]) if _is_secret(name, value)
-    )
+    names = (name for name, _ in _environment(container["Config"]))
+    return sorted(name for name in names if not _is_read(name, options))
 
 
 def _environment(config: Mapping[str, Any]) -> list[tuple[str, str]]:
@@ -191,10 +191,9 @@ def _environment(config: Mapping[str, Any]) -> list[tuple[str, str]]:
     return [(name, value) for name, value in pairs if name.startswith(_PREFIX)]
 
 
-def _is_secret(name: str, value: str) -> bool:
+def _is_read(name: str, options: EngineOptions) -> bool:
     key = _split(name)[1]
-    is_published = key == "tags" or not _is_field(key)
-    return is_secret_name(name) or (is_published and is_secret_value(value))
+    return _is_field(key) or (key in options.env_metadata and not options.no_env_metadata)
 
 
 def _split(name: str) -> tuple[int | None, str]:
@@ -262,15 +261,13 @@ def _variables(
     config: Mapping[str, Any], options: EngineOptions = DEFAULT_OPTIONS
 ) -> dict[int | None, dict[str, str]]:
     """Return the variables of each port; the ones for all ports are under None."""
-    pairs = [
-        (name, value)
-        for name, value in _environment(config)
-        if not _is_secret(name, value)
-        if _is_field(_split(name)[1]) or not options.no_env_metadata
-    ]
-    pairs += (config.get("Labels") or {}).items()
     found: dict[int | None, dict[str, str]] = {}
-    for name, value in pairs:
+    for name, value in _environment(config):
+        port, key = _split(name)
+        of_port = found.setdefault(port, {})  # even a withheld variable names its port
+        if _is_read(name, options):
+            of_port[key] = value
+    for name, value in (config.get("Labels") or {}).items():
         if name.startswith(_PREFIX):
             port, key = _split(name)
             found.setdefault(port, {})[key] = value
@@ -346,8 +343,23 @@ def _status(state: Mapping[str, Any]) -> tuple[KnownStatus | None, str]:
     status = _STATUSES.get(str(health.get("Status")))
     if status is None:
         return None, ""
-    log = health.get("Log") or [{}]
-    return status, "" if status == "UP" else str(log[-1].get("Output") or "").strip()
+    code = _last_check(state).get("ExitCode")
+    return status, f"its health check exited with {code}" if code and status != "UP" else ""
+
+
+def _last_check(state: Mapping[str, Any]) -> Mapping[str, Any]:
+    runs: list[Mapping[str, Any]] = (state.get("Health") or {}).get("Log") or [{}]
+    return runs[-1]
+
+
+def failure_output(container: Mapping[str, Any]) -> str:
+    """Return what the health check of an unhealthy container has printed, for the local log.
+
+    It is often a response's body, as with `curl`, which other peers must not see.
+    """
+    if _status(container["State"])[0] != "DOWN" or container["State"].get("Paused"):
+        return ""
+    return for_log(str(_last_check(container["State"]).get("Output") or ""))
 
 
 def _default_name(container: Mapping[str, Any]) -> str:

@@ -7,6 +7,8 @@ from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from pathlib import Path
+from random import Random
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -17,6 +19,7 @@ from cryptography.x509.oid import NameOID
 from trio.testing import MockClock
 
 from gossamer.peers import BadInput, Check, CommandCheck, HttpCheck, TcpCheck
+from gossamer.peers.model import CheckPlan, CheckState
 from gossamer.peers.runtime.health import (
     CheckFailed,
     CheckTarget,
@@ -26,21 +29,26 @@ from gossamer.peers.runtime.health import (
     UdpCheck,
     read_check,
 )
+from gossamer.peers.runtime.health._alarms import Alarms
 from gossamer.peers.runtime.health._base import authority
+from gossamer.peers.runtime.health._prober import ProbeLimits
+from gossamer.peers.runtime.health._runner import CheckRunner, CheckStates
+from gossamer.peers.sdk.checks import ProgramCheck
 
 LIMIT = 60.0
 
 
 @asynccontextmanager
-async def server(answer: bytes, tls: ssl.SSLContext | None = None) -> AsyncIterator[CheckTarget]:
-    """Send one answer to each client, and yield the address to check."""
-    asked = bytearray()
+async def server(
+    answer: bytes, tls: ssl.SSLContext | None = None, asked: bytearray | None = None
+) -> AsyncIterator[CheckTarget]:
+    """Send one answer to each client, and yield the address to check; `asked` gets the requests."""
+    asked = bytearray() if asked is None else asked
 
     async def serve(stream: trio.abc.Stream) -> None:
         try:
             asked.extend(await stream.receive_some(4096))
-            # The answer contains the request, so that tests see it.
-            await stream.send_all(answer.replace(b"ASKED", bytes(asked)))
+            await stream.send_all(answer)
             await stream.aclose()
         except trio.BrokenResourceError:
             pass  # the client refuses the certificate
@@ -66,14 +74,55 @@ async def failure(check: Check, target: CheckTarget) -> str:
 
 @pytest.mark.sockets
 async def test_http_passes_for_a_status_of_success() -> None:
-    """The output has the request and the beginning of the answer."""
-    async with server(b"HTTP/1.1 200 OK\r\n\r\nASKED" + bytes(100_000)) as target:
+    """The output has the request and the status."""
+    asked = bytearray()
+    async with server(b"HTTP/1.1 200 OK\r\n\r\nfine" + bytes(100_000), asked=asked) as target:
         check = HttpCheck("/health?deep=1", headers={"X-Probe": "yes"})
         output = await check.run(target)
-    assert output.startswith(f"GET http://127.0.0.1:{target.port}/health: 200 OK: GET /health?d")
-    assert "x-probe: yes" in output
-    assert f"host: 127.0.0.1:{target.port}" in output
-    assert len(output) < 5000
+    assert output == f"GET http://127.0.0.1:{target.port}/health: 200 OK"
+    assert asked.startswith(b"GET /health?deep=1")
+    assert b"x-probe: yes" in asked
+    assert b"host: 127.0.0.1:%d" % target.port in asked
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize("in_program", [False, True])
+@pytest.mark.parametrize(
+    "answer",
+    [
+        b"HTTP/1.1 500 Internal Server Error\r\n\r\nno database:\n postgres://shop:hunter2@db",
+        b"HTTP/1.1 500 no postgres://shop:hunter2@db\r\n\r\n",
+        b"HTTP/1.1 429 Too Many Requests\r\n\r\nhunter2",
+        b"HTTP/1.1 302 Found\r\nLocation: /?key=hunter2\r\n\r\nSee /?key=hunter2",
+        b"-ERR hunter2\r\n\r\n",
+    ],
+)
+async def test_what_a_failing_service_sends_is_logged_and_not_published(answer, in_program, caplog):
+    async with server(answer) as target:
+        if in_program:
+            check = ProgramCheck(HttpCheck("/"), LIMIT)
+            outputs = [(await trio.to_thread.run_sync(check.run, target))[1] for _ in range(2)]
+        else:
+            outputs = await published_outputs(HttpCheck("/"), target)
+    assert outputs[0].startswith("GET http://")
+    assert "hunter2" not in "".join(outputs)
+    assert sum("hunter2" in line for line in caplog.messages) == 1
+
+
+async def published_outputs(check, target):
+    """Return what is reported in two runs of a check that has passed before."""
+    outputs, results = [], []
+
+    async def report(_, checks):
+        outputs.extend(each.output for each in checks)
+
+    instance = SimpleNamespace(target=target, report=report)
+    instance.status = lambda: "UP" if len(results) < 2 else None
+    states = CheckStates(instance, [CheckState("http", "passing")])
+    plan = CheckPlan(check=check, name="http", every=0.01, timeout=LIMIT, rise=1, fall=1)
+    shared = {"limits": ProbeLimits(), "alarms": Alarms(), "rng": Random(1)}
+    await CheckRunner(plan, states, note=results.append, **shared).run()
+    return outputs
 
 
 @pytest.mark.sockets
@@ -81,7 +130,7 @@ async def test_http_passes_for_a_status_of_success() -> None:
 async def test_http_fails_for_any_other_status(status: bytes) -> None:
     """Redirections fail too, since a login page does not show that the service is healthy."""
     async with server(b"HTTP/1.1 " + status + b"\r\nContent-Length: 4\r\n\r\nwhy?") as target:
-        assert (await failure(HttpCheck("/"), target)).endswith(f": {status.decode()}: why?")
+        assert (await failure(HttpCheck("/"), target)).endswith(f": {status.decode()}")
 
 
 @pytest.mark.sockets
@@ -98,7 +147,7 @@ async def test_https_needs_a_valid_certificate_unless_told_otherwise(tmp_path: P
     async with server(b"HTTP/1.1 204 Fine\r\n\r\n", _self_signed(tmp_path)) as target:
         assert "certificate" in await failure(HttpCheck("/", tls=True), target)
         output = await HttpCheck("/", tls=True, verify=False).run(target)
-    assert output == f"GET https://127.0.0.1:{target.port}/: 204 Fine"
+    assert output == f"GET https://127.0.0.1:{target.port}/: 204 No Content"
 
 
 @pytest.mark.parametrize(
@@ -118,12 +167,12 @@ def test_a_request_names_no_port_that_its_scheme_implies(port: int, tls: bool, h
 @pytest.mark.sockets
 async def test_a_password_in_a_url_is_sent_and_not_shown() -> None:
     """The output goes to all peers, and the check may appear in the program's log."""
-    async with server(b"HTTP/1.1 200 OK\r\n\r\nASKED") as target:
+    asked = bytearray()
+    async with server(b"HTTP/1.1 200 OK\r\n\r\n", asked=asked) as target:
         plan = read_check({"http": f"http://ops:swordfish@127.0.0.1:{target.port}/up?key=pike"})
         output = await plan.check.run(target)
-    assert "authorization: Basic b3BzOnN3b3JkZmlzaA==" in output
-    asked = output.partition(": 200")[0]
-    assert asked == f"GET http://127.0.0.1:{target.port}/up"
+    assert b"authorization: Basic b3BzOnN3b3JkZmlzaA==" in asked
+    assert output == f"GET http://127.0.0.1:{target.port}/up: 200 OK"
     assert "b3BzOnN3" not in repr(plan)
 
 
@@ -131,12 +180,12 @@ async def test_a_password_in_a_url_is_sent_and_not_shown() -> None:
 @pytest.mark.parametrize(
     ("answer", "said"),
     [
-        (b"HTTP/1.1 200 OK\r\nServer : old\r\n\r\nfine", "200 OK: fine"),
-        (b"HTTP/1.0 200 OK\nTransfer-Encoding: identity\n\nfine", "200 OK: fine"),
-        (b"HTTP/1.1 200\r\nContent-Length : 2\r\n\r\nfine", "200: fi"),
-        (b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nfine", "200 OK: fine"),
-        (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nfi\r\nx", "200 OK: fi"),
-        (b"HTTP/1.1 103 Soon\r\nLink: /a\r\n\r\nHTTP/1.1 204 Fine\r\n\r\n", "204 Fine"),
+        (b"HTTP/1.1 200 OK\r\nServer : old\r\n\r\nfine", "200 OK"),
+        (b"HTTP/1.0 200 OK\nTransfer-Encoding: identity\n\nfine", "200 OK"),
+        (b"HTTP/1.1 200\r\nContent-Length : 2\r\n\r\nfine", "200 OK"),
+        (b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nfine", "200 OK"),
+        (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nfi\r\nx", "200 OK"),
+        (b"HTTP/1.1 103 Soon\r\nLink: /a\r\n\r\nHTTP/1.1 204 Fine\r\n\r\n", "204 No Content"),
     ],
 )
 async def test_the_status_decides_whatever_else_is_odd(answer: bytes, said: str) -> None:
@@ -160,7 +209,7 @@ async def test_the_status_decides_before_the_body_ends(autojump_clock: MockClock
         await nursery.start(trio.serve_listeners, serve, listeners)
         target = CheckTarget("127.0.0.1", listeners[0].socket.getsockname()[1])
         with trio.fail_after(0.1):
-            assert (await HttpCheck("/").run(target)).endswith("200 OK: event: one")
+            assert (await HttpCheck("/").run(target)).endswith("200 OK")
         nursery.cancel_scope.cancel()
 
 
@@ -180,17 +229,18 @@ async def test_tls_names_the_host_of_the_header_for_an_ip_address(tmp_path: Path
 async def test_too_many_requests_are_a_warning() -> None:
     """A service that limits its requests is alive, so it stays UP."""
     async with server(b"HTTP/1.1 429 Slow down\r\n\r\n") as target:
-        with pytest.raises(CheckWarning, match="429 Slow down"):
+        with pytest.raises(CheckWarning, match="429 Too Many Requests"):
             await HttpCheck("/").run(target)
 
 
 @pytest.mark.sockets
 async def test_http_can_send_a_body() -> None:
     """Some services have a health method that needs a document."""
-    async with server(b"HTTP/1.1 200 OK\r\n\r\nASKED") as target:
-        output = await HttpCheck("/rpc", method="POST", body='{"ping": 1}').run(target)
-    assert "content-length: 11" in output
-    assert output.endswith('{"ping": 1}')
+    asked = bytearray()
+    async with server(b"HTTP/1.1 200 OK\r\n\r\n", asked=asked) as target:
+        await HttpCheck("/rpc", method="POST", body='{"ping": 1}').run(target)
+    assert b"content-length: 11" in asked
+    assert asked.endswith(b'{"ping": 1}')
 
 
 @pytest.mark.sockets
@@ -219,7 +269,9 @@ async def test_udp_fails_only_if_the_host_says_that_nobody_listens() -> None:
         await socket.recvfrom(100)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(answer)
-            assert await UdpCheck(send="ping").run(target) == "PING"
+            assert (
+                await UdpCheck(send="ping").run(target) == f"127.0.0.1:{target.port} has responded"
+            )
     socket.close()
     said = await failure(UdpCheck(), target)
     assert said == f"cannot reach 127.0.0.1:{target.port}: connection refused"
@@ -249,7 +301,8 @@ async def test_grpc_asks_by_the_standard_protocol() -> None:
     try:
         with trio.fail_after(LIMIT):
             assert await GrpcCheck().run(target) == f"gRPC server at {where}: SERVING"
-        for service, said in (("A", "NOT_SERVING"), ("B", "UNKNOWN"), ("C", "unknown service")):
+        unknown = "it does not know the service"  # and not the server's message
+        for service, said in (("A", "NOT_SERVING"), ("B", "UNKNOWN"), ("C", unknown)):
             found = await failure(GrpcCheck(f"orders.{service}"), target)
             assert found == f"gRPC orders.{service} at {where}: {said}"
     finally:

@@ -73,9 +73,9 @@ def test_variables_mean_what_they_mean_to_registrator(
 
 def test_tags_and_everything_else_are_shown() -> None:
     """Variables without a field of their own become metadata."""
-    env = ("SERVICE_TAGS=v1, eu", "SERVICE_REGION=x", "SERVICE_53_TAGS=dns")
+    env = ("SERVICE_TAGS=v1, eu", "SERVICE_VERSION=x", "SERVICE_53_TAGS=dns")
     first, second = (each.registration for each in offers_of(container(env=env, ports=TWO), "h"))
-    assert (first.tags, first.metadata) == (("v1", "eu"), {"region": "x"})
+    assert (first.tags, first.metadata) == (("v1", "eu"), {"version": "x"})
     assert second.tags == ("dns", "udp")
 
 
@@ -196,7 +196,7 @@ def test_a_port_of_a_pod_belongs_to_one_container(
         ({"Health": {"Status": "none"}}, None, ""),
         ({"Health": {"Status": "starting", "Log": None}}, "STARTING", ""),
         ({"Health": {"Status": "healthy", "Log": [{"Output": "ok"}]}}, "UP", ""),
-        ({"Health": {"Status": "unhealthy", "Log": [{"Output": "404\n"}]}}, "DOWN", "404"),
+        ({"Health": {"Status": "unhealthy", "Log": [{"Output": "404\n"}]}}, "DOWN", ""),
         ({"Paused": True}, "DOWN", "the container is paused"),
     ],
 )
@@ -424,12 +424,35 @@ async def test_a_label_that_no_request_can_have_is_named(
 
 
 @pytest.mark.parametrize(
-    "name", ["ROLE_KEY", "PASSWORD_DB", "80_APIKEY", "Token", "DB_PASS", "JWT_SECRET", "KEY2"]
+    ("query", "published"),
+    [
+        ("", {"version": "2"}),
+        ("env-metadata=", {"version": "2"}),
+        ("env-metadata=region", {"version": "2", "region": "eu"}),
+        ("env-metadata=SERVICE_REGION, Team,", {"version": "2", "region": "eu", "team": "a"}),
+        ("env-metadata=region&env-metadata=team", {"version": "2", "region": "eu", "team": "a"}),
+        ("no-env-metadata", {}),
+    ],
 )
-def test_secrets_in_the_environment_are_withheld_but_labels_are_published(name):
-    env = (f"SERVICE_{name}=abc", "SERVICE_KEYSPACE=k", "SERVICE_AUTHOR=a")
-    [offer] = offers_of(container(env=env, labels={"SERVICE_SHARD_KEY": "s"}), "h")
-    assert offer.registration.metadata == {"keyspace": "k", "author": "a", "shard_key": "s"}
+def test_only_labels_and_listed_variables_become_metadata(query, published):
+    _, options = read_engine(f"unix:///run/engine.sock?{query}")
+    names = "HMAC=2c26b46b68ffc68f", "80_WORD=hunter2", "VERSION=2", "REGION=eu", "80_TEAM=a"
+    described = container(env=[f"SERVICE_{each}" for each in names], labels={"SERVICE_KEY": "s"})
+    [offer] = offers_of(described, "h", options=options)
+    assert offer.registration.metadata == {**published, "key": "s"}
+
+
+@pytest.mark.sockets
+async def test_what_a_containers_check_prints_stays_in_the_log(engine, autojump_clock, caplog):
+    run = {"ExitCode": 22, "Output": "no postgres://shop:hunter2@db\n"}
+    engine.running["b1"] = container(Health={"Status": "unhealthy", "Log": [run]})
+    await engine.start()
+    async with open_town() as town:
+        peer = await town.start(1, containers=f"unix://{engine.path}")
+        await until(lambda: peer.knows("orders"), 2)
+        [instance] = peer.lookup("orders", all=True)
+    assert (instance.status, instance.output) == ("DOWN", "its health check exited with 22")
+    assert "b1: its health check printed: no postgres://shop:hunter2@db" in caplog.text
 
 
 @pytest.mark.sockets
@@ -473,56 +496,6 @@ async def test_a_stop_lasts_as_long_as_the_container_may_take(
         engine.tell("kill", signal="15")
         await trio.sleep(200)
         assert peer.lookup("orders", all=True)[0].status == status
-
-
-@pytest.mark.parametrize(
-    "value",
-    [
-        "postgres://u:pw@db/x",
-        "redis://:pw@cache:6379",
-        "user:pw@tcp(db:3306)/x",
-        "amqp://u:p/w@mq",
-        "--verbose --db-password hunter2",
-        "<password>hunter2</password>",
-        "Token abcdef0123456789abcdef",
-        "$2b$12$" + "x" * 53,
-        "SG." + "x" * 22,
-        '{"private_key":"X"}',
-        "Server=db;User Id=u;Password=pw",
-        "https://api.example.com/v1?token=abc",
-        "https://a.example.com/b?sv=1&sig=abc",
-        "-----BEGIN RSA PRIVATE KEY-----",
-        "Bearer abcdefghijklmnop",
-        "eyJhbGciOiJIUzI1NiJ9.e30.x",
-        "AKIAIOSFODNN7EXAMPLE",
-        "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY",
-        "x7Kq9ZpL2mVt4RbN8sWc1YdF",
-    ],
-)
-def test_values_that_look_like_credentials_are_withheld(value):
-    [offer] = offers_of(container(env=(f"SERVICE_X={value}",), labels={"SERVICE_Y": value}), "h")
-    assert offer.registration.metadata == {"y": value}
-
-
-@pytest.mark.parametrize(
-    "value",
-    [
-        "https://auth:8443/v1?team=a",
-        "auth:8080",
-        "mailto:team@example.com",
-        "https://example.com/@team",
-        "git@example.com:shop/orders.git",
-        "registry.example.com/web:1@sha256:0123456789abcdef0123456789abcdef",
-        "0f3c9a1b5d7e4f60812a3b4c5d6e7f8091a2b3c4",
-        "123e4567-e89b-12d3-a456-426614174000",
-        "com.example.OrderProcessingServiceFactoryImpl",
-        "Basic authentication service",
-        '{"team": "a"}',
-    ],
-)
-def test_ordinary_values_are_metadata(value):
-    [offer] = offers_of(container(env=(f"SERVICE_X={value}",)), "h")
-    assert offer.registration.metadata == {"x": value}
 
 
 def test_an_option_takes_no_metadata_from_the_environment():

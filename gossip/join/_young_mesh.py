@@ -1,12 +1,16 @@
-"""Seeds that restart together without disks find each other first, and found an empty mesh.
+"""Seeds that restart without disks found an empty mesh, alone or with each other.
 
 The members of their earlier mesh reach them within seconds. Until then nothing tells such a
-restart from a first deployment, so a seed marks its responses in both cases, but is ready.
+restart from a first deployment, except the state of an older member. So in both cases the driver
+holds the first requests while the mesh is young, and one of several seeds marks its responses.
 """
+
+from math import inf
 
 from gossamer.gossip.admission import Seeds
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.state import ConditionChanged, Reason
+from gossamer.gossip.sync import Exchanges, SyncExchange
 
 # In seconds: members ping their lost seeds within this time.
 _FOUND_WITHIN = 2.0
@@ -20,18 +24,29 @@ _REASON = Reason(
 
 
 class YoungMesh(Component):
-    """Marks the responses of a seed that has just started, and has met only equally new peers."""
+    """Notes whether a peer that has just started has met only equally new peers."""
 
-    def __init__(self, context: Context, seeds: Seeds, now: float, *, restarted: bool) -> None:
+    def __init__(
+        self, context: Context, exchanges: Exchanges, seeds: Seeds, now: float, *, restarted: bool
+    ) -> None:
         super().__init__(context)
         self._seeds = seeds
         self._until = now + _FOUND_WITHIN
         self.reason: Reason | None = None
+        self.head_start = inf if restarted else 0.0
+        """For how many seconds the mesh whose state it has received ran before this peer."""
         if not restarted:
             context.signals.joined.listen(self._joined)
+            exchanges.ended.listen(self._exchange_ended)
+
+    def _exchange_ended(self, _exchange: SyncExchange, failure: str | None, now: float) -> None:
+        # Not when a member is listed: its ping arrives before its records.
+        if failure is None and now < self._until:
+            self.head_start = max(self.head_start, self._oldest_lead_ms() / 1000)
 
     def _joined(self, now: float) -> None:
-        if now < self._until and self._is_one_of_several_seeds() and not self._knows_older_member():
+        is_early = now < self._until
+        if is_early and self._is_one_of_several_seeds() and self._oldest_lead_ms() <= _OLDER_MS:
             self.reason = _REASON
             self._timers.at(self._until, self._end)
 
@@ -39,8 +54,10 @@ class YoungMesh(Component):
         addresses, others = self._seeds.addresses, self._seeds.others
         return len(addresses) > 1 and (self._me.address in addresses or others != addresses)
 
-    def _knows_older_member(self) -> bool:
-        return any(row.born < self._me.born - _OLDER_MS for row in self._table)
+    def _oldest_lead_ms(self) -> int:
+        """Return how long before this peer the oldest listed member started."""
+        born = self._me.born
+        return max((born - row.born for row in self._table), default=0)
 
     def _end(self, _now: float) -> None:
         self.reason = None

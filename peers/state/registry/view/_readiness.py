@@ -105,6 +105,11 @@ class Readiness:
         return self._phase in (_Phase.LOADING, _Phase.SECOND_PASS)
 
     @property
+    def has_backlog(self) -> bool:
+        """Whether records have arrived that lookups or keys do not show yet."""
+        return self._backlog.oldest < inf or self._is_restoring_keys()
+
+    @property
     def is_loading_after_alone(self) -> bool:
         """Whether the view still reads what had arrived when the reason `alone` ended."""
         return self._backlog.oldest <= self._alone_until

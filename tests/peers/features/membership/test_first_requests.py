@@ -59,6 +59,56 @@ async def test_a_peer_without_records_of_others_refuses_at_once(autojump_clock, 
         assert (await seconds_held(peer), peer.condition().answers) == (0, False)
 
 
+# A new peer holds requests only if it has a front.
+A_FRONT = {"probes": "127.0.0.1:0"}
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize("seeds", [1, 2])
+@pytest.mark.parametrize("downtime", [0, 120])
+@pytest.mark.parametrize("has_newcomer", [False, True])
+async def test_a_seed_without_a_disk_denies_no_service(
+    autojump_clock, seeds, downtime, has_newcomer
+):
+    join = [f"10.0.0.{number}:{PORT}" for number in range(1, seeds + 1)]
+
+    async def first_response(number):
+        peer = await town.start(number, join=join if seeds > 1 or number > 1 else (), **A_FRONT)
+        await peer._fronts.hold.wait()
+        assert (len(peer.lookup("orders")), len(peer.kv.items("key/"))) == (300, 300)
+
+    async with open_town(downtime) as town:
+        *restarting, owner, other = [await town.start(n, join=join) for n in range(1, seeds + 3)]
+        for port in range(1, 301):  # more than one slice of the view
+            register(owner, f"o{port}", port)
+            owner.kv.put(f"key/{port}", "value")
+        await until(lambda: len(other.lookup("orders")) == 300, 30)
+        await trio.sleep(5)
+        for seed in restarting:
+            await crash(seed)
+        await trio.sleep(downtime)
+        async with trio.open_nursery() as nursery:
+            for number in [*range(1, seeds + 1), *[9] * has_newcomer]:
+                nursery.start_soon(first_response, number)
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize(("later", "held"), [(0, 1.5), (1, 0.5), (2, 0)])
+async def test_a_newcomer_holds_no_longer_than_its_seed(autojump_clock, later, held):
+    async with open_town() as town:
+        await town.start(1)
+        await trio.sleep(later)
+        assert await seconds_held(await town.start(2, **A_FRONT)) == pytest.approx(held, abs=0.1)
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize(("port", "held"), [(PORT, 1.5), (0, 0)])
+async def test_only_a_peer_with_a_fixed_port_waits_to_be_found(autojump_clock, port, held):
+    async with open_town() as town:
+        peer = await town.start(1, bind=f"10.0.0.1:{port}", **A_FRONT)
+        assert await seconds_held(peer) == pytest.approx(held, abs=0.1)
+
+
 async def ask_by_http(address):
     async with await trio.open_tcp_stream(*address) as stream:
         await Wire(stream).get("/health/live")
@@ -176,6 +226,7 @@ async def test_records_from_disk_last_until_their_replacement_arrives(
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.sockets
 @pytest.mark.parametrize("ending", ["leave", "abort"])
 async def test_a_peer_that_was_always_alone_responds_at_once(autojump_clock, tmp_path, ending):
     async with open_town() as town:
@@ -186,7 +237,7 @@ async def test_a_peer_that_was_always_alone_responds_at_once(autojump_clock, tmp
         for _ in range(2):
             await trio.sleep(1)
             await (peer.leave() if ending == "leave" else crash(peer))
-            peer = await town.start(1, data_dir=tmp_path)
+            peer = await town.start(1, data_dir=tmp_path, **A_FRONT)
             await until(lambda peer=peer: peer.condition().answers, 0.1, 0.0001)
             assert (len(peer.lookup("orders")), peer.kv.get("key").text) == (2000, "value")
             assert await seconds_held(peer) == 0

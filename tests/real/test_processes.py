@@ -5,9 +5,11 @@ import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
 from real.needed import outside_ci
+from real.ports import free_address
 from real.processes import Peers, RunningPeer, eventually, everywhere, peers_in
 
 pytestmark = pytest.mark.processes
@@ -140,3 +142,15 @@ def test_a_restarted_peer_is_accepted(peers: Peers, same_address: bool) -> None:
         return (again.name, again.gossip, "alive") in shown and peer.lookup("orders") == {"new"}
 
     everywhere(survivors, accepted, 20)
+
+
+def test_a_restarted_seed_without_a_disk_denies_no_running_service(peers: Peers) -> None:
+    seed, owner, _ = peers.mesh(3)
+    owner.register("orders", "orders-7")
+    eventually(lambda: seed.lookup("orders"), 30)
+    consul = free_address()
+    for url in (f"{consul}/v1/health/service/orders?passing", f"{seed.http}/eureka/apps/ORDERS"):
+        seed.kill()
+        seed = peers.start(seed.name, "--consul", consul, bind=seed.gossip, http=seed.http)
+        with urlopen(f"http://{url}", timeout=30) as response:
+            assert b"orders-7" in response.read()

@@ -26,7 +26,7 @@ QUERY = dns.message.make_query(ORDERS, "A")
 @pytest.fixture
 async def served(town: Town) -> Peer:
     """A peer that serves DNS and has one instance."""
-    peer = await town.start(1, dns="127.0.0.1:0")
+    peer = await town.start(1, bind="10.0.0.1:0", dns="127.0.0.1:0")
     peer.register("orders", address="10.1.0.1", port=80)
     return peer
 

@@ -11,7 +11,7 @@ from click.core import ParameterSource
 from gossamer.cli.common.click_classes import Command, CommandGroup
 from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.completion import suggest_files, suggest_key_ids
-from gossamer.cli.common.failures import UserError
+from gossamer.cli.common.failures import NegativeAnswer, UserError
 from gossamer.cli.common.options import json_option, peer_options
 from gossamer.cli.common.output import Column, Row, note, print_json, say, show, terminal
 from gossamer.cli.common.suggestions import suggest
@@ -131,8 +131,8 @@ def use(key_id: int | str, force: bool, peer: PeerAt, as_json: bool) -> None:
 def remove(key_id: int | str, force: bool, peer: PeerAt, as_json: bool) -> None:
     """Make the mesh reject key ID, or plaintext, once no member uses it.
 
-    It waits a few seconds, then warns of members that still accept the key, and of key files that
-    could not be written.
+    It waits a few seconds. It exits with 1 if a member then still accepts the key, or would after a
+    restart, since its key file could not be written.
     """
     client = PeerClient(peer)
     report = client.ask(routes.REMOVE_ENCRYPTION_KEY, {"id": key_id, "force": force})
@@ -142,11 +142,13 @@ def remove(key_id: int | str, force: bool, peer: PeerAt, as_json: bool) -> None:
         report = client.ask(routes.ENCRYPTION_KEYS)
     _answer(report, as_json)
     if holders:
-        label = "plain text" if key_id == "plain" else f"key {key_id}"
-        note(
-            f"Warning: {label} is still accepted by {_name_some(holders)}. If that lasts, remove it"
-            " from the key file there, and restart that peer."
+        label = "Plain text" if key_id == "plain" else f"Key {key_id}"
+        raise NegativeAnswer(
+            f"{label} is still accepted by {_name_some(holders)}. If that lasts, remove it from the"
+            " key file there, and restart that peer."
         )
+    if report.get("unsaved"):
+        raise NegativeAnswer("No member accepts it now, but a restart would undo a removal.")
 
 
 def _live_holders(report: Json, key_id: int | str) -> list[str]:

@@ -11,6 +11,7 @@ from click.core import ParameterSource
 
 from gossamer.cli.common.click_classes import CommandGroup
 from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.failures import NegativeAnswer
 from gossamer.cli.common.options import json_option, not_empty, peer_options
 from gossamer.cli.common.output import note, number, print_json, say, show_pairs
 from gossamer.cli.common.suggestions import suggest
@@ -46,18 +47,24 @@ def snapshot() -> None:
 @snapshot.command(short_help="Save a data directory to one verified file.")
 @click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
 @_data_dir(required=True)
+@click.option("--force", is_flag=True, help="Replace a snapshot of another mesh.")
 @json_option
-def save(file: Path, data_dir: str, as_json: bool) -> None:
+def save(file: Path, data_dir: str, force: bool, as_json: bool) -> None:
     """Save a data directory to FILE, even while its peer runs.
 
     The snapshot includes key files, so only you can read it. It is verified before it replaces
     FILE.
+
+    If the peer runs but does not confirm that its disk is up to date, as when that disk fails, the
+    command saves what the disk has, and exits with 1.
     """
     from gossamer.peers.runtime.storage.snapshots import save_snapshot
 
     with user_errors("Nothing was saved."):
-        saved = save_snapshot(Path(data_dir), file)
+        saved = save_snapshot(Path(data_dir), file, force=force)
     _report(saved, f"Saved and verified {file}", as_json)
+    if not saved.up_to_date:
+        raise NegativeAnswer(_describe_lag(saved))
 
 
 @snapshot.command(short_help="Show what a snapshot holds.")
@@ -131,6 +138,8 @@ def restore(
     with user_errors("Nothing was restored."):
         restored = restore_snapshot(file, Path(data_dir))
     _report(restored, f"Restored {data_dir}", as_json)
+    if not restored.up_to_date:
+        note(f"Warning: {_describe_lag(restored)}")
     if restored.data_at is None:
         note("The age of this snapshot's data is unknown, so the peer treats it as old.")
 
@@ -154,9 +163,11 @@ def _report(content: Snapshot, headline: str, as_json: bool) -> None:
             note(
                 "If the peer uses a key file in another directory, that file needs its own backup."
             )
-    if not content.up_to_date:
-        note(
-            "Warning: The peer did not confirm that its disk was up to date, so the snapshot may"
-            f" lack recent changes; see '{suggest('info')}' at that peer."
-            f" Date of its data: {with_age(describe_origin(content)['data_at'])}."
-        )
+
+
+def _describe_lag(content: Snapshot) -> str:
+    return (
+        "The peer did not confirm that its disk was up to date, so the snapshot may"
+        f" lack recent changes; see '{suggest('info')}' at that peer."
+        f" Date of its data: {with_age(describe_origin(content)['data_at'])}."
+    )

@@ -53,7 +53,7 @@ _AT_ONCE = 8
 _EVENTS = 10_000
 # Marks overrides that come from the other registry, and not from an operator of the mesh.
 _REASON = "set in the registry that it was imported from"
-_SILENT = "the other registry still lists it, but its lease there has expired"
+SILENT = "the other registry still lists it, but its lease there has expired"
 _SLASH = "the slash in its name would move it into another namespace; rename it"
 # The peer names one of these fields if an instance has changed since the lookup.
 _SEEN = frozenset({"stamp", "id"})
@@ -364,7 +364,7 @@ class ImportFollower:
             await self._withdraw(entry, same, turns)
         gone = self._listing.silent if shown is None else self._listing.dead
         if step != "leave" and entry.key in gone:
-            self._refuse(entry, _SILENT)
+            self._refuse(entry, SILENT)
             return
         async with turns:
             if step == "copy":

@@ -84,7 +84,7 @@ def import_command(
     overrides it.
 
     Exits with 0 if all services had migrated at shutdown, 1 if not, and 3 if a connection or the
-    login fails.
+    login fails. With --once, it exits with 1 if an instance or a key could not be copied.
     """
     import trio
 
@@ -314,9 +314,14 @@ class ImportOutput:
         self._as_json = as_json
         self._lease = lease
         self._is_first = True
+        self._refusals = 0
 
     def show(self, event: ImportEvent) -> None:
         """Print an event."""
+        from ._copy_loop import SILENT
+
+        # A silent instance is left out on purpose.
+        self._refusals += event.what == "refused" and event.said != SILENT
         if self._as_json:
             _print(event.what, event.service, event.id, event.said, event.key)
         elif event.service is event.key is None:
@@ -326,7 +331,10 @@ class ImportOutput:
         sys.stdout.flush()
 
     def sum_up(self, copied: Collection[Key], keys: int | None, url: str, once: bool) -> None:
-        """Print a summary of the first copies; later changes get a line each."""
+        """Print a summary of the first copies; later changes get a line each.
+
+        With `once`, raises `NegativeAnswer` if something could not be copied.
+        """
         self._is_first = False
         if self._as_json:
             _print("complete")
@@ -340,6 +348,8 @@ class ImportOutput:
             if keys is not None:
                 say(f"It also has its {number(keys, 'key')}.")
         sys.stdout.flush()
+        if once and self._refusals:
+            raise NegativeAnswer(f"Instances or keys that could not be copied: {self._refusals}.")
 
     def interrupt(self) -> None:
         """Print when the copies expire."""

@@ -100,6 +100,7 @@ def test_odd_entries_are_copied_or_named(agent: Agent, peers: Peers) -> None:
     done = gossamer("import", f"consul://{agent.http}", "--once", "--kv", "--json", http=peer.http)
     told = [json.loads(line) for line in done.out.splitlines()]
     assert {each["service"] for each in told if each["event"] == "refused"} == {"prod/orders", ".."}
+    assert done.code == 1
     assert ask(front, "GET", "/v1/kv/?keys").json == ["app/"]
     (worker,) = ask(front, "GET", "/v1/health/service/worker").json
     assert [each["Status"] for each in worker["Checks"] if each["CheckID"] == "disk"] == ["warning"]

@@ -248,7 +248,7 @@ def turn_on_encryption(site):
     site.do("keys use 1")
     edit_secret("sed -i 's/^use = .*/use = 1/' mesh.key")
     site.await_used(1)
-    site.do("keys remove plain")
+    assert "a restart would undo" in site.run("keys remove plain").err  # one file is read-only
     site.await_only(1)
     assert "secret/mesh.key" in site.do("keys list").err
     edit_secret("sed -i 's/^plain = true/plain = false/' mesh.key")
@@ -318,7 +318,7 @@ def remove_running_host(site):
     site.do("keys add next.key")
     site.await_keys(r"not accepted by web-3\n")
     site.do("keys use 3 --force")
-    site.do("keys remove 2 --force")
+    assert site.run("keys remove 2 --force").code == 1  # until the read-only file is edited
     eventually(lambda: site.run("forget web-3").code == 0, LIMIT, pause=0.5)
     site.await_only(3)
     edit_secret("sed -i '/^2 = /d; s/^use = 2/use = 3/' mesh.key")

@@ -24,7 +24,7 @@ from tempfile import gettempdir
 from typing import NamedTuple
 
 from gossamer.peers.inputs.windows import WINDOWS, replace_file
-from gossamer.peers.model import BadInput, BadText, parse_toml
+from gossamer.peers.model import BadInput, BadText, format_mesh_id, parse_toml
 from gossamer.peers.state.disk import StoredState, mesh_of
 from gossamer.peers.system.files import (
     read_file,
@@ -63,7 +63,7 @@ class Snapshot(NamedTuple):
     state: StoredState
     key_files: list[str]
     up_to_date: bool
-    """False if the peer ran, and did not write the latest records of other members first."""
+    """False if the peer ran, and did not confirm that its disk has the latest changes."""
     saved_at: float
     """In Unix seconds."""
     data_at: float | None
@@ -75,8 +75,11 @@ class Snapshot(NamedTuple):
         return sum(len(part.records) for part in self.state.parts.values())
 
 
-def save_snapshot(directory: Path, file: Path) -> Snapshot:
-    """Write and verify a snapshot; on `BadInput` or `OSError`, an earlier file stays unchanged."""
+def save_snapshot(directory: Path, file: Path, *, force: bool = False) -> Snapshot:
+    """Write and verify a snapshot; on `BadInput` or `OSError`, an earlier file stays unchanged.
+
+    Only with `force` does it replace a snapshot of another mesh.
+    """
     _require_data(directory)
     file = file.resolve()
     if file.is_relative_to(directory.resolve()):
@@ -102,9 +105,26 @@ def save_snapshot(directory: Path, file: Path) -> Snapshot:
             os.fsync(output.fileno())
         with scratch_directory(scratch, _SCRATCH) as staging:
             snapshot = _unpack(partial, staging, label=f"the data in {directory}")
+        if not force and file.exists():
+            _require_same_mesh(file, snapshot, scratch)
         replace_file(partial, file)
     sync_directory(file.parent)
     return snapshot
+
+
+def _require_same_mesh(file: Path, snapshot: Snapshot, scratch: Path) -> None:
+    """After a loss of all data, the earlier file may be the only copy that is left."""
+    try:
+        with scratch_directory(scratch, _SCRATCH) as staging:
+            earlier = _unpack(file, staging, label=str(file))
+    except BadInput:
+        return  # nothing could be restored from it
+    if earlier.mesh and set(earlier.mesh).isdisjoint(snapshot.mesh):
+        raise BadInput(
+            "file",
+            f"{file} is a snapshot of another mesh ({format_mesh_id(earlier.mesh[0])}), and may be"
+            " its last copy: save to another file, or replace it with --force",
+        )
 
 
 def read_snapshot(source: Path) -> Snapshot:
@@ -185,7 +205,8 @@ def _request_flush(directory: Path) -> bool:
         with suppress(FileExistsError):
             request.touch(exist_ok=False)
     except OSError:
-        return False
+        # As through a read-only mount. The peer renews its timestamp only while its disk works.
+        return time.time() - (kept_sign(directory) or 0) < _FLUSH_TIMEOUT
     deadline = time.monotonic() + _FLUSH_TIMEOUT
     while request.exists() and time.monotonic() < deadline:
         time.sleep(0.05)

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from real.command_line import gossamer, in_terminal
 from real.processes import Peers, RunningPeer, eventually, everywhere, peers_in
+from virtual.canned_peer import canned_peer
 
 from gossamer.peers import read_key_file
 
@@ -277,5 +278,13 @@ def test_a_key_that_only_others_accept_is_listed_and_removed(starter, tmp_path):
 
     (tmp_path / "mesh.key.1").unlink()
     removed = gossamer("keys", "remove", "2", http=here.http)
-    assert (removed.code, set(listed(there))) == (0, {"1"})
+    assert (removed.code, set(listed(there))) == (1, {"1"})
     assert f"before a restart, edit {tmp_path}/mesh.key.1 at k1" in removed.err
+
+
+def test_a_removal_fails_while_a_member_still_accepts_the_key(monkeypatch):
+    report = {"members": [{"name": "k1", "status": "alive", "accepts": [1, 2]}]}
+    canned_peer(monkeypatch, {"/v1/keys/remove": report})
+    monkeypatch.setattr("gossamer.cli.commands.encryption_keys._SPREAD_TIMEOUT", 0)
+    result = gossamer("keys", "remove", "1", "--json")
+    assert (result.code, "Key 1 is still accepted by k1" in result.err) == (1, True)

@@ -79,8 +79,8 @@ def test_the_reasons_of_a_partition_are_one_warning(capsys, codes, partition, cl
     assert capsys.readouterr().err.splitlines() == [f"{line}." for line in lines]
 
 
-def test_forget_passes_a_warning_on_and_succeeds(monkeypatch):
+def test_forget_fails_while_a_restart_would_lose_keys(monkeypatch):
     canned_peer(monkeypatch, {"/v1/members/b": {"forgotten": 1, "warning": "do not restart"}})
     result = gossamer("forget", "b")
-    assert (result.code, result.out) == (0, "Members removed from the mesh: 1.\n")
-    assert result.err == "Warning: do not restart.\n"
+    assert (result.code, result.out) == (1, "Members removed from the mesh: 1.\n")
+    assert result.err == "Error: do not restart.\n"

@@ -7,6 +7,7 @@ import tarfile
 import pytest
 from real.command_line import gossamer
 from real.processes import eventually, peers_in
+from virtual.canned_peer import canned_peer
 
 OPS, READER = "o" * 16, "r" * 16
 TOKENS = f'[ops]\ntoken = "{OPS}"\nscopes = ["all"]\n[ro]\ntoken = "{READER}"\nscopes = ["read"]\n'
@@ -165,3 +166,12 @@ def test_overridden_values_and_ignored_files_are_named(write, peers, tmp_path, m
         assert "registry.instances in a.toml" in registry
         assert "team" in files
         assert "web.hcl" in files
+
+
+@pytest.mark.parametrize("flags", [(), ("--json",)])
+def test_reload_fails_while_an_edit_of_the_key_file_waits(monkeypatch, flags):
+    waiting = ["the edit of mesh.key waits: key 2 is not accepted yet by b"]
+    response = {"applied": [], "restart_required": [], "refused": []}
+    canned_peer(monkeypatch, {"/v1/reload": {**response, "ignored": waiting, "waiting": waiting}})
+    result = gossamer("reload", *flags)
+    assert (result.code, "not accepted yet by b" in result.out + result.err) == (1, True)

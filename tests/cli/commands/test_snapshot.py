@@ -1,5 +1,6 @@
 """`gossamer snapshot`, with the data directory of a running peer."""
 
+import errno
 import json
 import os
 import sqlite3
@@ -9,6 +10,7 @@ import tarfile
 import time
 from base64 import b64decode
 from contextlib import closing
+from pathlib import Path
 from random import Random
 
 import pytest
@@ -277,7 +279,7 @@ def test_a_killed_restore_can_be_repeated(saved, tmp_path):
 
 
 @pytest.mark.parametrize("flags", [(), ("--json",)])
-def test_a_snapshot_of_a_failing_disk_warns_with_the_date_of_its_data(
+def test_a_snapshot_of_a_failing_disk_fails_with_the_date_of_its_data(
     saved, tmp_path, monkeypatch, flags
 ):
     data = tmp_path / "data"
@@ -286,6 +288,41 @@ def test_a_snapshot_of_a_failing_disk_warns_with_the_date_of_its_data(
     with closing(DataDirectory.open(data, "a")) as storage:
         storage.sign(1_769_860_800)
         result = gossamer("snapshot", "save", str(tmp_path / "b"), "--data-dir", str(data), *flags)
-    assert result.code == 0
-    assert "Warning: " in result.err
+    assert result.code == 1
     assert "2026-01-31T12:00:00" in result.err
+    restored = snapshot("restore", tmp_path / "b", tmp_path / "rescued")
+    assert (restored.code, "may lack recent changes" in restored.err) == (0, True)
+
+
+@pytest.mark.parametrize(("age", "code"), [(1, 0), (60, 1)])
+def test_through_a_read_only_mount_the_timestamp_shows_whether_the_disk_works(
+    saved, tmp_path, monkeypatch, age, code
+):
+    def touch(path, *args, **options):
+        if path.parent == data:
+            raise OSError(errno.EROFS, "Read-only file system")
+        real_touch(path, *args, **options)
+
+    data, real_touch = tmp_path / "data", Path.touch
+    snapshot("restore", saved, data)
+    with closing(DataDirectory.open(data, "a")) as storage:
+        storage.sign(time.time() - age)
+        monkeypatch.setattr(Path, "touch", touch)
+        assert snapshot("save", tmp_path / "b", data).code == code
+
+
+def test_a_new_start_replaces_the_backup_of_the_earlier_mesh_only_by_force(saved, tmp_path):
+    file, data = tmp_path / "backup", tmp_path / "data"
+    file.write_bytes(saved.read_bytes())
+    with peers_in(tmp_path) as peers:
+        peer = peers.start("a", "--data-dir", str(data))
+        eventually(lambda: peer.info()["joined"], 30)
+        refused = snapshot("save", file, data)
+        assert (refused.code, "--force" in refused.err) == (2, True)
+        assert file.read_bytes() == saved.read_bytes()
+        assert gossamer("snapshot", "save", str(file), f"--data-dir={data}", "--force").code == 0
+    assert read_backup(file)[0].mesh != read_backup(saved)[0].mesh
+    assert snapshot("save", file, data).code == 0
+    for unusable in (b"", saved.read_bytes()[:1000]):
+        file.write_bytes(unusable)
+        assert snapshot("save", file, data).code == 0

@@ -112,6 +112,7 @@ async def test_a_restart_during_the_wait_for_a_dead_member_gets_advice_that_work
     await fleet.edit(ring(TWO), first, second)
     result = await first._fronts.settings.reload()
     assert result["restart_required"] == result["refused"] == []
+    assert result["waiting"] == result["ignored"]
     for warning in (*result["ignored"], problems(first)):
         assert "p3 (dead); do not restart" in warning
         assert "'gossamer forget NAME'" in warning

@@ -26,7 +26,7 @@ QUERY = dns.message.make_query(ORDERS, "A")
 @pytest.fixture
 async def served(town: Town) -> Peer:
     """A peer that serves DNS and has one instance."""
-    peer = await town.start(1, bind="10.0.0.1:0", dns="127.0.0.1:0")
+    peer = await town.start(1, dns="127.0.0.1:0")
     peer.register("orders", address="10.1.0.1", port=80)
     return peer
 
@@ -97,6 +97,7 @@ async def test_an_idle_connection_is_closed(
     served: Peer, at: Address, autojump_clock: MockClock
 ) -> None:
     """An idle connection is closed after 10 s, since it costs a file descriptor."""
+    await served._fronts.hold.wait()
     async with await trio.open_tcp_stream(*at) as stream:
         began = trio.current_time()
         assert await receive(stream) == b""

@@ -3,7 +3,7 @@
     offset  bytes  field
     0       2      magic
     2       1      protocol version
-    3       1      form of what follows the header: 0 a checksum, 1 AES-GCM (keyed_seal.py)
+    3       1      form of what follows the header: 0 a checksum, 1 and 2 AES-GCM (keyed_seal.py)
     4       1      key id (0 for the checksum)
     5       8      cluster: hash of its name, which distinguishes a foreign mesh from garbage
     13      8      epoch of the receiver; 0 if the sender cannot know it
@@ -19,6 +19,7 @@ the cluster's name can compute it.
 
 import hashlib
 import struct
+from enum import Enum, auto
 from typing import Protocol
 
 from gossamer.gossip.util import Speaker, compose, the_setting
@@ -27,6 +28,8 @@ PROTOCOL_VERSION = 1
 MAGIC = b"Gs"
 FORM_CHECKSUM = 0
 FORM_AES_GCM = 1
+FORM_RANDOM_NONCE = 2
+KEYED_FORMS = (FORM_AES_GCM, FORM_RANDOM_NONCE)
 BRIDGE_CLUSTER = "gossamer bridges"
 """The cluster in which the bridges of all regions meet; those of users have no space."""
 
@@ -112,6 +115,17 @@ class ForeignVersion(Refused):
         self.version = version
 
 
+class Reader(Enum):
+    """What the sender of a datagram knows about its receiver."""
+
+    CURRENT = auto()
+    """It is alive, and opens every form."""
+    OLDER = auto()
+    """It is alive, and does not open form 2."""
+    UNKNOWN = auto()
+    """Any process may be at that address, also one of an earlier release."""
+
+
 class Seal(Protocol):
     """Seals and opens datagrams, and frames on streams."""
 
@@ -120,7 +134,7 @@ class Seal(Protocol):
         """The largest number of bytes that an envelope adds to the body."""
         ...
 
-    def seal(self, body: bytes, to_epoch: int) -> bytes:
+    def seal(self, body: bytes, to_epoch: int, reader: Reader = Reader.UNKNOWN) -> bytes:
         """Return the datagram of `body`, addressed to the life `to_epoch` of a peer (0: any)."""
         ...
 
@@ -130,6 +144,10 @@ class Seal(Protocol):
 
     def once(self, data: bytes) -> None:
         """Raise `Refused` if an opened datagram is a replay, or too old to decide that."""
+        ...
+
+    def renew(self) -> None:
+        """Keep receivers from taking the next datagrams for replays, as after a restore."""
         ...
 
     def seal_frame(self, body: bytes, to_epoch: int, bound: bytes = b"") -> bytes:
@@ -175,7 +193,7 @@ class ChecksumSeal:
         key = hashlib.blake2b(name, digest_size=32).digest()
         self._state = hashlib.blake2b(key=key, digest_size=_TAG_SIZE)
 
-    def seal(self, body: bytes, to_epoch: int) -> bytes:
+    def seal(self, body: bytes, to_epoch: int, reader: Reader = Reader.UNKNOWN) -> bytes:
         """Return the envelope of `body`, addressed to the life `to_epoch` of a peer (0: any)."""
         header = HEADER.pack(MAGIC, PROTOCOL_VERSION, FORM_CHECKSUM, 0, self._cluster, to_epoch)
         state = self._state.copy()
@@ -188,7 +206,7 @@ class ChecksumSeal:
         if len(data) < _BODY_AT:
             raise Refused("truncated")
         form, key_id, to_epoch = check_header(data, self._cluster)
-        if form == FORM_AES_GCM:
+        if form in KEYED_FORMS:
             raise ForeignKey(key_id)
         if form != FORM_CHECKSUM or key_id != 0:
             raise Refused("key")
@@ -202,6 +220,9 @@ class ChecksumSeal:
 
     def once(self, data: bytes) -> None:
         """Accept every datagram: a sender that can replay one can also make a new one."""
+
+    def renew(self) -> None:
+        """Do nothing, since no receiver remembers these datagrams."""
 
     def seal_frame(self, body: bytes, to_epoch: int, bound: bytes = b"") -> bytes:
         """Ignore `bound`: a checksum over it would protect nothing."""

@@ -1,21 +1,29 @@
 """The envelope with a key: AES-256-GCM over the body, bound to header and cluster.
 
     offset  bytes  field
-    0       21     the header of _seal.py: form 1, the key's id
+    0       21     the header of _seal.py: form 1 or 2, the key's id
     21      4      fingerprint of the key, which distinguishes a wrong key from damage
-    25      16     salt: random, drawn by the sender for a limited number of envelopes
+    25      16     form 1: the salt. Form 2: a salt of 8 bytes, and 8 random bytes for each envelope
     41      4      counter under this salt
     45      ...    encrypted body, and 16 bytes of tag
 
-The key of the mesh encrypts nothing itself. Each sender draws a salt when it starts, derives its
-own key from the mesh's key and the salt (HKDF-SHA256, RFC 5869), and counts its nonces up from 0.
-It draws another salt before the counter overflows. So no nonce is used twice with one key, even
-after a restart, and the sender stores nothing on disk for that: only two equal salts of 128 bits
-could repeat one.
+The key of the mesh encrypts nothing itself. A sender draws a random salt, derives its own key from
+the mesh's key and the salt (HKDF-SHA256, RFC 5869), and counts its envelopes up from 0. The nonce
+is the counter behind 8 zeros in form 1, and behind the random bytes in form 2. So no nonce is used
+twice with one key, even after a restart, and the sender stores nothing on disk for that.
+
+A process that is restored from a snapshot has an old salt and counter, and cannot know it. So each
+envelope has fresh random bytes:
+
+    a datagram to a member that is alive    form 2
+    any other datagram, and a frame         form 1, which every release opens, with a new salt
+
+Only a member that is alive and cannot open form 2 gets form 1 with a lasting salt. A salt for each
+of its datagrams would soon displace the others from its memory against replays.
 
 An attacker can record a datagram and send it again. So a receiver stores the latest counters of
 each salt, for datagrams that are addressed to its own life. It refuses a counter that it has
-received before, and one that is more than 127 below the highest. Frames have their own salts and
+received before, and one that is more than 127 below the highest. Frames have their own keys and
 need no such memory: each frame is bound to one that its sender received in the same conversation
 (context/_exchange.py), so it fits into no other conversation.
 
@@ -30,16 +38,19 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from gossamer.gossip.util import BoundedMap
+from gossamer.gossip.util import BoundedMap, slotted
 
 from ._keys import FINGERPRINT_SIZE, PLAIN, Key, KeyRing
 from ._seal import (
     FORM_AES_GCM,
+    FORM_RANDOM_NONCE,
     HEADER,
+    KEYED_FORMS,
     MAGIC,
     PROTOCOL_VERSION,
     ChecksumSeal,
     ForeignKey,
+    Reader,
     Refused,
     check_header,
     cluster_hash,
@@ -52,14 +63,17 @@ _SALT_AT = HEADER.size + FINGERPRINT_SIZE
 _COUNTER_AT = _SALT_AT + SALT_SIZE
 _BODY_AT = _COUNTER_AT + _COUNTER_SIZE
 # GCM's nonce has 12 bytes.
-_NONCE_FILL = bytes(12 - _COUNTER_SIZE)
+_RANDOM_SIZE = 12 - _COUNTER_SIZE
+_RANDOM_AT = _COUNTER_AT - _RANDOM_SIZE
+_NONCE_FILL = bytes(_RANDOM_SIZE)
+_DATAGRAM, _FRAME = b"gossamer datagram", b"gossamer frame"
 SALT_ENVELOPES = 1 << 8 * _COUNTER_SIZE
 """The number of envelopes for which one salt is used."""
 
 # Key id; fingerprint and salt.
 _Name = tuple[int, bytes]
 
-# Ciphers to keep for salts of other peers: each peer has two, and a new pair after a restart.
+# Ciphers to keep for salts of other peers: each peer has one at a time for this receiver.
 _CIPHERS_LIMIT = 4096
 # Salts whose counters are stored; each takes about 300 bytes.
 _SALTS_LIMIT = 16_384
@@ -72,8 +86,6 @@ class KeyedSeal:
     """Seals with one key of a ring and opens with all of them; the ring can be replaced.
 
     `salt` returns 16 unpredictable random bytes: from the operating system, except in simulations.
-    Use this object only in the process that made it: after a fork, two processes would use the same
-    nonces.
     """
 
     overhead = _BODY_AT + _TAG_SIZE
@@ -89,8 +101,12 @@ class KeyedSeal:
         self._plain = ChecksumSeal(cluster)
         self._cluster = cluster_hash(cluster)
         self._cluster_name = cluster.encode()
-        self._datagrams = _Channel(b"datagram", salt, salt_envelopes)
-        self._frames = _Channel(b"frame", salt, salt_envelopes)
+        self._draw = salt
+        self._salt_envelopes = salt_envelopes
+        # This peer's lasting salts, by form.
+        self._senders: dict[int, _Sender] = {}
+        # The ciphers for the salts of other peers' datagrams; the most recently used one is last.
+        self._ciphers = BoundedMap[_Name, AESGCM](_CIPHERS_LIMIT)
         self._memory = _LatestCounters()
         self.ring = ring
 
@@ -103,49 +119,73 @@ class KeyedSeal:
     def ring(self, ring: KeyRing) -> None:
         self._ring = ring
         self._keys = {key.id: (key, key.fingerprint) for key in ring.keys}
+        used = ring.find(ring.use)
+        self._senders = {form: each for form, each in self._senders.items() if each.key == used}
         accepted = set(ring.accepted.items())
-        for channel in (self._datagrams, self._frames):
-            channel.use(ring.find(ring.use))
-            channel.forget_all_but(accepted)
+        for key_id, prefix in list(self._ciphers):
+            if (key_id, prefix[:FINGERPRINT_SIZE]) not in accepted:
+                del self._ciphers[key_id, prefix]
 
-    def seal(self, body: bytes, to_epoch: int) -> bytes:
+    def renew(self) -> None:
+        """Take new salts, since receivers may have seen higher counters under the present ones."""
+        self._senders.clear()
+
+    def seal(self, body: bytes, to_epoch: int, reader: Reader = Reader.UNKNOWN) -> bytes:
         """Return the datagram of `body`, addressed to the life `to_epoch` of a peer (0: any)."""
-        return self._seal(self._datagrams, body, to_epoch)
+        if self._ring.use == PLAIN:
+            return self._plain.seal(body, to_epoch)
+        if reader is Reader.UNKNOWN:
+            return self._seal(self._new_sender(FORM_AES_GCM, _DATAGRAM), body, to_epoch)
+        form = FORM_RANDOM_NONCE if reader is Reader.CURRENT else FORM_AES_GCM
+        sender = self._senders.get(form)
+        if sender is None or sender.counter >= self._salt_envelopes:
+            sender = self._senders[form] = self._new_sender(form, _DATAGRAM)
+        return self._seal(sender, body, to_epoch)
 
     def open(self, data: bytes) -> tuple[int, bytes]:
         """Return the epoch that a datagram is addressed to and its body, or raise `Refused`."""
-        return self._open(self._datagrams, data)
+        return self._open(_DATAGRAM, data)
 
     def once(self, data: bytes) -> None:
         """Raise `Refused` if an opened datagram is a replay, or too old to decide that."""
-        if data[3] == FORM_AES_GCM:
-            name = data[4], data[HEADER.size : _COUNTER_AT]
-            self._memory.note(name, int.from_bytes(data[_COUNTER_AT:_BODY_AT]))
+        if data[3] in KEYED_FORMS:
+            self._memory.note(_name_of(data), int.from_bytes(data[_COUNTER_AT:_BODY_AT]))
 
     def seal_frame(self, body: bytes, to_epoch: int, bound: bytes = b"") -> bytes:
         """Seal a frame of a stream, bound to bytes that were received on it."""
-        return self._seal(self._frames, body, to_epoch, bound)
+        if self._ring.use == PLAIN:
+            return self._plain.seal(body, to_epoch)
+        return self._seal(self._new_sender(FORM_AES_GCM, _FRAME), body, to_epoch, bound)
 
     def open_frame(self, data: bytes, bound: bytes = b"") -> tuple[int, bytes]:
         """Open a frame of a stream; raise `Refused` if it is bound to something else."""
-        return self._open(self._frames, data, bound)
+        return self._open(_FRAME, data, bound)
 
-    def _seal(self, channel: "_Channel", body: bytes, to_epoch: int, bound: bytes = b"") -> bytes:
-        ring = self._ring
-        if ring.use == PLAIN:
-            return self._plain.seal(body, to_epoch)
-        cipher, prefix, counter = channel.next()
-        number = counter.to_bytes(_COUNTER_SIZE)
+    def _new_sender(self, form: int, purpose: bytes) -> "_Sender":
+        key, fingerprint = self._keys[self._ring.use]
+        salt = self._draw()
+        assert len(salt) == SALT_SIZE
+        if form == FORM_RANDOM_NONCE:
+            salt = salt[:-_RANDOM_SIZE]
+        return _Sender(form, key, fingerprint + salt, _derive(key, salt, purpose))
+
+    def _seal(self, sender: "_Sender", body: bytes, to_epoch: int, bound: bytes = b"") -> bytes:
+        form, key_id = sender.form, sender.key.id
+        random = self._draw()[:_RANDOM_SIZE] if form == FORM_RANDOM_NONCE else b""
+        number = sender.counter.to_bytes(_COUNTER_SIZE)
+        sender.counter += 1
         head = (
-            HEADER.pack(MAGIC, PROTOCOL_VERSION, FORM_AES_GCM, ring.use, self._cluster, to_epoch)
-            + prefix
+            HEADER.pack(MAGIC, PROTOCOL_VERSION, form, key_id, self._cluster, to_epoch)
+            + sender.prefix
+            + random
             + number
         )
-        return head + cipher.encrypt(_NONCE_FILL + number, body, head + bound + self._cluster_name)
+        nonce = (random or _NONCE_FILL) + number
+        return head + sender.cipher.encrypt(nonce, body, head + bound + self._cluster_name)
 
-    def _open(self, channel: "_Channel", data: bytes, bound: bytes = b"") -> tuple[int, bytes]:
+    def _open(self, purpose: bytes, data: bytes, bound: bytes = b"") -> tuple[int, bytes]:
         form, key_id, to_epoch = check_header(data, self._cluster)
-        if form != FORM_AES_GCM:
+        if form not in KEYED_FORMS:
             opened = self._plain.open(data)
             if not self._ring.plain:
                 raise ForeignKey(PLAIN)
@@ -158,18 +198,43 @@ class KeyedSeal:
         key, fingerprint = held
         if data[HEADER.size : _SALT_AT] != fingerprint:
             raise ForeignKey(key_id, held=True)
-        name = key_id, data[HEADER.size : _COUNTER_AT]
-        cipher = channel.cipher(key, name)
-        number = data[_COUNTER_AT:_BODY_AT]
+        name = _name_of(data)
+        cipher = self._ciphers.get(name) if purpose == _DATAGRAM else None
+        cipher = cipher or _derive(key, name[1][FINGERPRINT_SIZE:], purpose)
+        fill = data[_RANDOM_AT:_COUNTER_AT] if form == FORM_RANDOM_NONCE else _NONCE_FILL
+        nonce = fill + data[_COUNTER_AT:_BODY_AT]
         try:
             body = cipher.decrypt(
-                _NONCE_FILL + number, data[_BODY_AT:], data[:_BODY_AT] + bound + self._cluster_name
+                nonce, data[_BODY_AT:], data[:_BODY_AT] + bound + self._cluster_name
             )
         except InvalidTag:
             raise Refused("checksum") from None
         # Not before this point: a forged envelope must not displace the cipher of a genuine one.
-        channel.keep(name, cipher)
+        # Most salts serve one envelope, so a cipher is kept from the second one on.
+        if any(data[_COUNTER_AT:_BODY_AT]) and purpose == _DATAGRAM:
+            self._ciphers.keep(name, cipher)
         return to_epoch, body
+
+
+@slotted
+class _Sender:
+    """A salt of this peer, with its cipher and its next counter."""
+
+    form: int
+    key: Key
+    prefix: bytes
+    """The key's fingerprint, and the salt."""
+    cipher: AESGCM
+    counter: int = 0
+
+
+def _derive(key: Key, salt: bytes, purpose: bytes) -> AESGCM:
+    return AESGCM(HKDF(SHA256(), 32, salt, purpose).derive(key.secret))
+
+
+def _name_of(envelope: bytes) -> _Name:
+    end = _RANDOM_AT if envelope[3] == FORM_RANDOM_NONCE else _COUNTER_AT
+    return envelope[4], envelope[HEADER.size : end]
 
 
 class _LatestCounters:
@@ -179,10 +244,13 @@ class _LatestCounters:
         # By salt: the highest counter, and one bit for each counter below it. The most recently
         # used salt is at the end.
         self._heard = BoundedMap[_Name, tuple[int, int]](_SALTS_LIMIT)
+        # The same for salts with only the counter 0, which must not displace the lasting ones.
+        self._heard_once = BoundedMap[_Name, tuple[int, int]](_SALTS_LIMIT)
 
     def note(self, name: _Name, counter: int) -> None:
         """Store a counter of a salt; raise `Refused` if it was stored before, or is too old."""
-        highest, heard = self._heard.pop(name, (-1, 0))
+        memory = self._heard if name in self._heard else self._heard_once
+        highest, heard = memory.pop(name, (-1, 0))
         try:
             behind = highest - counter
             if behind >= _WINDOW or (behind >= 0 and heard >> behind & 1):
@@ -193,57 +261,4 @@ class _LatestCounters:
                 highest, behind = counter, 0
             heard |= 1 << behind
         finally:
-            self._heard.keep(name, (highest, heard))
-
-
-class _Channel:
-    """Datagrams or frames: this peer's salt with its counter, and the ciphers for other salts."""
-
-    def __init__(self, purpose: bytes, salt: Callable[[], bytes], salt_envelopes: int) -> None:
-        self._purpose = purpose
-        self._draw = salt
-        self._limit = salt_envelopes
-        self._counter = 0
-        self._key: Key | None = None
-        self._prefix = b""
-        self._cipher: AESGCM | None = None
-        # The ciphers for other peers' salts; the most recently used one is at the end.
-        self._ciphers = BoundedMap[_Name, AESGCM](_CIPHERS_LIMIT)
-
-    def use(self, key: Key | None) -> None:
-        """Seal with another key from the next call on, and therefore with another salt."""
-        if key != self._key:
-            self._key = key
-            self._cipher = None
-
-    def next(self) -> tuple[AESGCM, bytes, int]:
-        """Return the cipher, the fingerprint of the key with the salt, and an unused counter."""
-        if self._cipher is None or self._counter >= self._limit:
-            key = self._key
-            assert key is not None
-            salt = self._draw()
-            assert len(salt) == SALT_SIZE
-            self._cipher = self._derive(key, salt)
-            self._prefix = key.fingerprint + salt
-            self._counter = 0
-        counter = self._counter
-        self._counter += 1
-        return self._cipher, self._prefix, counter
-
-    def cipher(self, key: Key, name: _Name) -> AESGCM:
-        """Return the cipher for another peer's salt."""
-        return self._ciphers.get(name) or self._derive(key, name[1][FINGERPRINT_SIZE:])
-
-    def keep(self, name: _Name, cipher: AESGCM) -> None:
-        """Keep a cipher; if there are too many, drop the least recently used one."""
-        self._ciphers.keep(name, cipher)
-
-    def forget_all_but(self, accepted: set[tuple[int, bytes]]) -> None:
-        """Drop the ciphers of all keys that are not in `accepted` (id and fingerprint)."""
-        for key_id, prefix in list(self._ciphers):
-            if (key_id, prefix[:FINGERPRINT_SIZE]) not in accepted:
-                del self._ciphers[key_id, prefix]
-
-    def _derive(self, key: Key, salt: bytes) -> AESGCM:
-        info = b"gossamer " + self._purpose
-        return AESGCM(HKDF(SHA256(), 32, salt, info).derive(key.secret))
+            (self._heard if highest else self._heard_once).keep(name, (highest, heard))

@@ -36,8 +36,9 @@ class MemberTable:
         # Names of dead and of departed members, each in the order in which this peer learned of it.
         self.dead: dict[str, None] = {}
         self.left: dict[str, None] = {}
-        # Number of living members at each address.
-        self._residents: dict[Address, int] = {}
+        # The latest living member at each address; and the earlier ones, by name.
+        self._residents: dict[Address, Member] = {}
+        self._displaced: dict[str, Member] = {}
         # The versions of IP that this peer has.
         self._families = families
         self.foreign: dict[str, None] = {}
@@ -62,6 +63,10 @@ class MemberTable:
     def lives_at(self, address: Address) -> bool:
         """Whether this peer knows a living member at `address`."""
         return address in self._residents
+
+    def resident(self, address: Address) -> Member | None:
+        """Return the living member that has come to `address` last."""
+        return self._residents.get(address)
 
     def can_reach(self, address: Address) -> bool:
         """Whether this peer has the version of IP of an address."""
@@ -136,7 +141,7 @@ class MemberTable:
             self.digest ^= row.fingerprint
             self.ring.append(row.name)
             self.zones.add(row)
-            self._residents[row.address] = self._residents.get(row.address, 0) + 1
+            self._move_in(row)
         self.ring.sort()
 
     def speak(self, families: frozenset[int]) -> None:
@@ -168,7 +173,7 @@ class MemberTable:
             self.zones.add(row)
             row.fingerprint = fingerprint(row.name, row.epoch, row.incarnation, row.nonce)
             self.digest ^= row.fingerprint
-            self._residents[row.address] = self._residents.get(row.address, 0) + 1
+            self._move_in(row)
             if family_of(row.address[0]) not in self._families:
                 self.foreign[row.name] = None
         elif row.status is Status.DEAD:
@@ -183,11 +188,23 @@ class MemberTable:
                 del self.ring[position]
             self.zones.remove(row)
             self.digest ^= row.fingerprint
-            self._residents[row.address] -= 1
-            if not self._residents[row.address]:
-                del self._residents[row.address]
+            self._move_out(row)
             self.foreign.pop(row.name, None)
         elif row.status is Status.DEAD:
             del self.dead[row.name]
         else:
             del self.left[row.name]
+
+    def _move_in(self, row: Member) -> None:
+        if (earlier := self._residents.get(row.address)) is not None:
+            self._displaced[earlier.name] = earlier
+        self._residents[row.address] = row
+
+    def _move_out(self, row: Member) -> None:
+        if self._displaced.pop(row.name, None) is not None:
+            return
+        del self._residents[row.address]
+        for earlier in reversed(self._displaced.values()):
+            if earlier.address == row.address:
+                self._residents[row.address] = self._displaced.pop(earlier.name)
+                return

@@ -156,9 +156,10 @@ def test_datagrams_without_a_key_are_opened(says: str) -> None:
     )
 
 
-def test_a_datagram_with_a_key_is_opened() -> None:
+@pytest.mark.parametrize("form", ["datagram with a key", "datagram with a random nonce"])
+def test_a_datagram_with_a_key_is_opened(form) -> None:
     """A peer with the recorded key opens the datagram."""
-    [datagram] = recorded("datagram with a key").values()
+    [datagram] = recorded(form).values()
     assert _seal().open(datagram) == (EPOCH, recorded("body")["a says: ping"])
 
 

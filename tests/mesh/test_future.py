@@ -286,7 +286,7 @@ def test_a_mesh_is_upgraded_and_taken_back_peer_by_peer(keyed: bool) -> None:
 class _LaterSeal(ChecksumSeal):
     """Envelopes of version 2, which differ only in their number."""
 
-    def seal(self, body: bytes, to_epoch: int) -> bytes:
+    def seal(self, body: bytes, to_epoch: int, *_) -> bytes:
         data = super().seal(body, to_epoch)
         return data[:2] + bytes([2]) + data[3:]
 

@@ -600,6 +600,27 @@ def test_no_nonce_comes_twice_in_a_mesh_that_lives_and_restarts() -> None:
     assert len(nonces) == len(holders.sealed)
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("is_outbid", [False, True])
+def test_the_mesh_soon_accepts_a_peer_whose_counters_are_restored(is_outbid):
+    """Its epoch rises only if it has written since the snapshot."""
+    mesh, _, peers = keyed_mesh(ring(ONE), peers=4)
+    mesh.run_for(300.0)
+    restored = peers[1].gossip.inside
+    for sender in restored.context.seal._senders.values():
+        sender.counter = 0
+    if is_outbid:
+        restored.local_member.raise_epoch(restored.context.me.epoch, mesh.now)
+    mesh.run_for(15.0)
+    refused = total(peers, "refused_replay")
+    mesh.run_for(60.0)
+
+    assert total(peers, "refused_replay") == refused
+    assert bool(refused) is not is_outbid
+    assert not mesh.events(MemberFailed)
+    assert not any(peer.gossip.inside.paths.faults for peer in peers)
+
+
 # Full disks and invalid records
 
 

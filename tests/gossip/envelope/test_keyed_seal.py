@@ -1,3 +1,5 @@
+from copy import copy
+
 import pytest
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
@@ -6,7 +8,7 @@ from hypothesis import given, strategies as st
 from samples.keys import key, ring, sealer
 
 from gossamer.gossip import PLAIN
-from gossamer.gossip.envelope import ChecksumSeal, ForeignKey, Refused
+from gossamer.gossip.envelope import ChecksumSeal, ForeignKey, Reader, Refused
 from gossamer.gossip.envelope.keyed_seal import KeyedSeal
 
 _bodies = st.binary(max_size=80)
@@ -14,6 +16,8 @@ _epochs = st.integers(0, (1 << 64) - 1)
 ONE, TWO = key(1), key(2)
 # Offsets of the fields behind the common header.
 FINGERPRINT, SALT, COUNTER, BODY = 21, 25, 41, 45
+RANDOM = 33
+for_members = pytest.mark.parametrize("reader", [Reader.CURRENT, Reader.OLDER])
 
 
 def hear(seal: KeyedSeal | ChecksumSeal, data: bytes) -> tuple[int, bytes]:
@@ -52,10 +56,21 @@ def test_the_format_is_the_one_that_is_written_down() -> None:
     assert AESGCM(derived).decrypt(bytes(12), data[BODY:], data[:BODY] + b"c") == b"body"
 
 
+def test_form_2_is_the_one_that_is_written_down():
+    data = sealer(ring(ONE), cluster="c").seal(b"body", 7, Reader.CURRENT)
+
+    assert (data[2:5], len(data)) == (bytes([1, 2, 1]), 4 + KeyedSeal.overhead)
+    derived = HKDF(SHA256(), 32, data[SALT:RANDOM], b"gossamer datagram").derive(ONE.secret)
+    assert AESGCM(derived).decrypt(data[RANDOM:BODY], data[BODY:], data[:BODY] + b"c") == b"body"
+    with pytest.raises(ForeignKey):
+        ChecksumSeal("c").open(data)
+
+
+@pytest.mark.parametrize("reader", Reader)
 @given(_bodies, st.data())
-def test_not_one_bit_can_change_unnoticed(body: bytes, data: st.DataObject) -> None:
+def test_not_one_bit_can_change_unnoticed(reader, body: bytes, data: st.DataObject) -> None:
     """An envelope with any flipped bit, also in its header, is refused."""
-    envelope = bytearray(sealer(ring(ONE)).seal(body, 7))
+    envelope = bytearray(sealer(ring(ONE)).seal(body, 7, reader))
     bit = data.draw(st.integers(0, 8 * len(envelope) - 1))
     envelope[bit // 8] ^= 1 << bit % 8
 
@@ -176,21 +191,22 @@ def test_no_nonce_is_used_twice_under_a_key(salt_envelopes: int, actions: list[s
         if action in rings:
             seal.ring = rings[action]
         elif seal.ring.use != PLAIN:
-            make = seal.seal if action == "datagram" else seal.seal_frame
-            data = make(b"same", 0)
+            is_frame = action == "frame"
+            data = seal.seal_frame(b"same", 0) if is_frame else seal.seal(b"same", 0, Reader.OLDER)
             used.append((action, data[4], data[SALT:BODY]))
 
     assert len(set(used)) == len(used)
 
 
-def test_a_salt_is_drawn_anew_before_its_counter_comes_round() -> None:
+@for_members
+def test_a_salt_is_drawn_anew_before_its_counter_comes_round(reader) -> None:
     """After the last counter of a salt, the next envelope has a new salt."""
     seal = sealer(ring(ONE), salt_envelopes=3)
     opener = sealer(ring(ONE), seed=2)
-    sent = [seal.seal(bytes([number]), 0) for number in range(7)]
+    sent = [seal.seal(bytes([number]), 0, reader) for number in range(7)]
 
     assert [data[COUNTER:BODY][-1] for data in sent] == [0, 1, 2, 0, 1, 2, 0]
-    assert len({data[SALT:COUNTER] for data in sent}) == 3
+    assert len({data[SALT:RANDOM] for data in sent}) == 3
     assert [opener.open(data)[1][0] for data in sent] == list(range(7))
 
 
@@ -201,6 +217,21 @@ def test_a_restart_draws_another_salt() -> None:
 
     assert first[COUNTER:BODY] == second[COUNTER:BODY]
     assert first[SALT:COUNTER] != second[SALT:COUNTER]
+
+
+def test_a_restored_process_repeats_no_nonce():
+    def envelopes(seal):
+        readers = [Reader.CURRENT, Reader.UNKNOWN] * 3
+        return [*(seal.seal(b"", 7, each) for each in readers), seal.seal_frame(b"", 7)]
+
+    original = sealer(ring(ONE))
+    envelopes(original)
+    restored = copy(original)  # both draw from one generator, as from the kernel
+    restored._senders = {form: copy(sender) for form, sender in original._senders.items()}
+    first, second = envelopes(original), envelopes(restored)
+
+    assert first[0][COUNTER:BODY] == second[0][COUNTER:BODY]
+    assert len({data[SALT:BODY] for data in first + second}) == len(first + second)
 
 
 # Replays
@@ -216,20 +247,22 @@ def test_a_replayed_datagram_is_refused_and_a_frame_is_not() -> None:
     assert opener.open_frame(frame) == opener.open_frame(frame) == (0, b"f")
 
 
+@for_members
 @given(st.permutations(range(60)))
-def test_datagrams_may_come_in_any_order(order: list[int]) -> None:
+def test_datagrams_may_come_in_any_order(reader, order: list[int]) -> None:
     """Sixty datagrams are each accepted once, in any order of arrival."""
     seal, opener = sealer(ring(ONE)), sealer(ring(ONE), seed=2)
-    sent = [seal.seal(bytes([number]), 0) for number in range(60)]
+    sent = [seal.seal(bytes([number]), 0, reader) for number in range(60)]
 
     assert [hear(opener, sent[number])[1][0] for number in order] == order
     assert {refusal(opener, data) for data in sent} == {"replay"}
 
 
-def test_what_is_older_than_the_memory_is_refused() -> None:
+@for_members
+def test_what_is_older_than_the_memory_is_refused(reader) -> None:
     """A datagram older than the window is refused, as it could be a replay."""
     seal, opener = sealer(ring(ONE)), sealer(ring(ONE), seed=2)
-    sent = [seal.seal(b"", 0) for _ in range(1000)]
+    sent = [seal.seal(b"", 0, reader) for _ in range(1000)]
     late = sent.pop(0)
     for data in sent:
         hear(opener, data)
@@ -268,11 +301,22 @@ def test_the_memory_of_salts_is_bounded() -> None:
     assert hear(opener, sent[1]) == (0, b"")
 
 
+def test_salts_of_single_datagrams_displace_no_lasting_one(monkeypatch):
+    monkeypatch.setattr("gossamer.gossip.envelope.keyed_seal._SALTS_LIMIT", 4)
+    seal, opener = sealer(ring(ONE)), sealer(ring(ONE), seed=2)
+    lasting = [seal.seal(b"", 7, Reader.CURRENT) for _ in range(2)]
+    for data in lasting + [seal.seal(b"", 7, Reader.UNKNOWN) for _ in range(10)]:
+        hear(opener, data)
+
+    assert {refusal(opener, data) for data in lasting} == {"replay"}
+
+
+@for_members
 @given(st.lists(st.integers(0, 400), max_size=300))
-def test_no_counter_is_heard_twice_and_none_in_the_window_is_lost(counters: list[int]) -> None:
+def test_no_counter_is_heard_twice_and_none_in_the_window_is_lost(reader, counters):
     """A new counter is accepted if it is less than 128 behind the highest one."""
     seal, opener = sealer(ring(ONE)), sealer(ring(ONE), seed=2)
-    sent = [seal.seal(b"", 0) for _ in range(401)]
+    sent = [seal.seal(b"", 0, reader) for _ in range(401)]
     heard: set[int] = set()
     for counter in counters:
         new = counter not in heard and counter > max(heard, default=-1) - 128

@@ -89,7 +89,7 @@ def test_an_eleventh_item_of_another_type_means_no_capabilities(value: object) -
 
 def test_capabilities_are_read_by_the_bits_that_are_known() -> None:
     """Only known capability bits become flags; without a tail no flag is set."""
-    assert encode([1023]) == OWN_TAIL
+    assert encode([2047]) == OWN_TAIL
     assert sum(Capability) == OWN_CAPABILITIES
     for tail, expected in (
         (b"", Capability(0)),

@@ -196,13 +196,11 @@ class Peers:
         self._stack = stack
 
     def start(
-        self, name: str, *flags: str, bind: str = "", http: str = "", prefix: Sequence[str] = ()
+        self, name: str, *flags: str, bind: str = "", http: str = "", **options: Any
     ) -> RunningPeer:
         """Start one peer and wait until it serves; its addresses stay free for a restart."""
         bind, http = bind or free_address(), http or free_address()
-        peer = RunningPeer(
-            self._directory, name, "--bind", bind, "--http", http, *flags, prefix=prefix
-        )
+        peer = RunningPeer(self._directory, name, "--bind", bind, "--http", http, *flags, **options)
         self._stack.callback(peer.kill)
         return peer
 

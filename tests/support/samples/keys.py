@@ -43,8 +43,8 @@ class RecordingSeal(KeyedSeal):
 
     sealed: list[bytes]
 
-    def seal(self, body: bytes, to_epoch: int) -> bytes:
-        self.sealed.append(super().seal(body, to_epoch))
+    def seal(self, body, to_epoch, *reader):
+        self.sealed.append(super().seal(body, to_epoch, *reader))
         return self.sealed[-1]
 
     def seal_frame(self, body: bytes, to_epoch: int, bound: bytes = b"") -> bytes:

@@ -5,12 +5,13 @@ name: gossamer
 x-peer: &peer
   image: gossamer
   # Each peer joins all three, so they find each other in any order, and after any restart.
-  # Every container on this network can change the registry over HTTP.  To prevent that, use tokens:
-  # docs/guides/run/security.md.
   environment:
     GOSSAMER_JOIN: peer-1,peer-2,peer-3
     GOSSAMER_KEY_FILE: /run/secrets/mesh.key
     GOSSAMER_HTTP_BIND: 0.0.0.0:8761
+    # Only this project's containers are on its network, so they need no tokens.  If others are,
+    # replace this with tokens: docs/guides/run/security.md.
+    GOSSAMER_TRUST_NETWORK: api
   secrets: [mesh.key]
   restart: unless-stopped
 

@@ -20,7 +20,7 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 
 # A developer's own `GOSSAMER_JOIN` would lead the peers of tests into a real mesh.
-for _setting in (*(each.name for each in fields(PeerConfig)), "config"):
+for _setting in (*(each.name for each in fields(PeerConfig)), "config", "mesh_key"):
     os.environ.pop(variable_for(_setting), None)
 
 # Collecting the tests makes millions of objects, and little garbage.

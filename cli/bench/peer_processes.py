@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
-import os
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Any, Final, NamedTuple
+
+from gossamer.peers.inputs.environment import environment_without_key
 
 _PEER: Final = Path(__file__).with_name("_peer.py")
 
@@ -50,7 +51,7 @@ class PeerProcess:
         command = [*place.prefix, python, "-P", str(_PEER), name, place.bind, http]
         command.append("" if data_dir is None else str(data_dir))
         command += [seed] if seed else []
-        environment = dict(os.environ)
+        environment = environment_without_key()  # the measuring pings have no key
         if source is not None:
             environment["PYTHONPATH"] = str(source)
         self._process = subprocess.Popen(

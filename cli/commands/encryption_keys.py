@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from base64 import b64encode
 from pathlib import Path
 
 import click
@@ -52,14 +53,21 @@ def keygen(file: str, key_id: int, plain: bool, as_json: bool) -> None:
     gossamer keygen mesh.key
     gossamer run --key-file mesh.key
 
-    Copy the file to every peer. For rotation, see 'gossamer keys --help'. Give a key for
+    Copy the file to every peer. With - as FILE, it prints a value for GOSSAMER_MESH_KEY instead.
+
+    For rotation, see 'gossamer keys --help'. Give a key for
     --kv-key-file only to clients, not to peers.
     """
     from gossamer.gossip import PLAIN, KeyRing
     from gossamer.peers import GossamerError, make_key, write_key_file
 
+    if file == "-" and (plain or as_json):
+        raise click.UsageError("--plain and --json need a FILE other than -.")
     try:
         key = make_key(key_id)
+        if file == "-":
+            click.echo(f"{key_id}:{b64encode(key.secret).decode()}")
+            return
         ring = KeyRing((key,), PLAIN if plain else key_id, plain)
         write_key_file(file, ring, replace=False)
     except GossamerError as error:

@@ -37,8 +37,10 @@ from gossamer.cli.envoy.tls_errors import with_tls_errors
 from gossamer.peers import Instance, Peer, Registration
 from gossamer.peers.api_client import CredentialFiles
 from gossamer.peers.inputs import Credentials
+from gossamer.peers.inputs.environment import environment_without_key
 from gossamer.peers.model import TLS_MARK, format_address, is_loopback, is_wildcard, numeric
 from gossamer.peers.runtime.health import GrpcCheck, HttpCheck, as_check
+from gossamer.peers.runtime.settings import is_local, trusts_network
 from gossamer.peers.system.process import BRIEF_BLOCK, FileTimeout
 
 from ._envoy_admin import EnvoyAdmin
@@ -122,9 +124,11 @@ class RunningProxy(NamedTuple):
 @asynccontextmanager
 async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterator[RunningProxy]:
     """Run Envoy until the block ends; it finds the services of the namespace."""
+    _check_access(peer, spec.access, namespace)
+    await _await_seed(peer)
     inbound: Address | None = None
     if spec.port is not None:
-        host, port = spec.inbound or (peer.config.listens_at[0], 0)
+        host, port = spec.inbound or (_default_inbound_host(peer, spec), 0)
         inbound = _listening_host(host), port
     with reserve_ports(spec, inbound) as reserved:
         spec = replace(spec, outbound=reserved.outbound)
@@ -143,8 +147,6 @@ async def _run_proxy(
     node = {**node, "metadata": {**node.get("metadata", {}), "sidecar": True}}
     if spec.verified:
         node["metadata"]["verify_https"] = json.dumps(spec.verified)
-    _check_access(peer, spec.access, namespace)
-    await _await_seed(peer)
     document = configure_envoy(
         node,
         peer.addresses["xds"],
@@ -197,6 +199,22 @@ async def _run_proxy(
         shutil.rmtree(spec.folder, ignore_errors=True)
 
 
+def _default_inbound_host(peer: Peer, spec: ProxySpec) -> str:
+    """Return where Envoy receives calls; raises `UserError` if strangers could call there."""
+    host, _ = peer.config.listens_at
+    has_mutual_tls = spec.tls is not None and spec.tls.mode == "required"
+    if is_local(host) or has_mutual_tls or trusts_network(peer.config, "api"):
+        return host
+    own_host = peer._life.own_host
+    if own_host is not None and not own_host.is_open:
+        return "127.0.0.1"  # all members are on this host
+    raise UserError(
+        f"Every host could call port {spec.port} through Envoy, even if the program listens only on"
+        " loopback. Require mutual TLS with --tls-cert; or, if the program checks its callers or"
+        " you trust the network, give --inbound 0.0.0.0:0."
+    )
+
+
 def _listening_host(host: str) -> str:
     """Return an IP address, since Envoy takes no names; `::` only if this host has IPv6."""
     if host == "::" and not socket.has_dualstack_ipv6():
@@ -209,10 +227,10 @@ def _listening_host(host: str) -> str:
 
 def _warn_of_open_port(inbound: Address, named: Sequence[NamedPort], why: str) -> None:
     """A program that listens only on loopback may trust all its callers."""
-    is_local = is_loopback(inbound[0])
+    callers = "all users of this machine" if is_loopback(inbound[0]) else "the network"
     note(
         f"Warning: {why}, the inbound port {format_address(inbound)} opens the program to"
-        f" {'all users of this machine' if is_local else 'the network'}, unencrypted. Its calls"
+        f" {callers}, unencrypted. Its calls"
         " come from 127.0.0.1; the header X-Forwarded-For of HTTP ends with the true caller."
         + "".join(f" Port {each.at[1]} opens its port {each.name} too." for each in named)
     )
@@ -313,7 +331,7 @@ async def run_envoy(command: Sequence[str]) -> int:
     try:
         # Envoy ends with the thread that starts it, and trio ends its threads when they are idle.
         # Envoy gets no Ctrl-C: the command needs it until all peers know of the end.
-        process = subprocess.Popen(command, process_group=0)  # noqa: ASYNC220
+        process = subprocess.Popen(command, process_group=0, env=environment_without_key())  # noqa: ASYNC220
     except OSError as error:
         raise CannotStart(f"{command[0]} cannot start ({error.strerror}).") from None
     try:

@@ -113,11 +113,11 @@ class RefusalCounts:
         elif notices.permits(sender[0], (port, refused.key_id, refused.held), now):
             self._events.append(KeyRefused(sender, refused.key_id, refused.held, stream))
 
-    def note_own_key(self, sender: Address, now: float) -> None:
-        """Count that another peer refused this peer's key, and add an event."""
+    def note_own_key(self, sender: Address, now: float, *, has_key: bool = True) -> None:
+        """Count that another peer refused this peer's key, or its lack of one, and add an event."""
         self._counters.add("keys_refused_by_others")
         if self._refused_by.permits(sender[0], None, now):
-            self._events.append(OwnKeyRefused(sender))
+            self._events.append(OwnKeyRefused(sender, has_key))
 
 
 class _Notices:

@@ -14,6 +14,8 @@ from ._keys import (
 )
 from ._seal import (
     BRIDGE_CLUSTER as BRIDGE_CLUSTER,
+    OWN_HOST_CAUSE as OWN_HOST_CAUSE,
+    OWN_HOST_REMEDY as OWN_HOST_REMEDY,
     PROTOCOL_VERSION as PROTOCOL_VERSION,
     ChecksumSeal as ChecksumSeal,
     ForeignCluster as ForeignCluster,

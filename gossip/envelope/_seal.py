@@ -84,14 +84,21 @@ def key_remedy(me: Speaker, *, is_plain: bool, may_be_deleted: bool = False) -> 
     """
     if me is Speaker.PEER and may_be_deleted:
         return (
-            "give this peer the mesh's key file (if it has that file, the mesh may still use a key"
-            " that the file no longer has: a running member logs what the rotation waits for)"
+            "give this peer the mesh's key (if it has the mesh's key file, the mesh may still use a"
+            " key that the file no longer has: a running member logs what the rotation waits for)"
         )
     if me is Speaker.PEER:
-        return f"{'start that peer with' if is_plain else 'give this peer'} the mesh's key file"
+        return f"{'start that peer with' if is_plain else 'give this peer'} the mesh's key"
     if is_plain:
         return compose("give it ", the_setting("bridge_key_file"))
     return "give all bridges the same setting bridge_key_file"
+
+
+# What a peer without a key says about one that refuses it.
+OWN_HOST_CAUSE = "has no key, so it admits only its own host"
+OWN_HOST_REMEDY = (
+    "give all peers the same key, or start that one with GOSSAMER_TRUST_NETWORK=gossip"
+)
 
 
 class ForeignCluster(Refused):

@@ -8,7 +8,7 @@ Only if too many do so, the oldest is ended; its initiator resumes it later.
 from collections.abc import Mapping
 
 from gossamer.gossip.context import REFUSAL, Component, Context, Purpose
-from gossamer.gossip.envelope import ForeignCluster, ForeignKey, describe_key
+from gossamer.gossip.envelope import OWN_HOST_CAUSE, ForeignCluster, ForeignKey, describe_key
 from gossamer.gossip.messages import Denial, Denied
 from gossamer.gossip.state import Address, Member, format_address
 from gossamer.gossip.util import BoundedMap, FairSlots, Signal, Speaker, compose, the_setting
@@ -196,6 +196,8 @@ _BY_REASON = {
     "cluster": "belongs to another cluster",
     "key": "uses another key",
     "key refused": "does not accept the key that {me} encrypts with",
+    "host refused": OWN_HOST_CAUSE,
+    "other host": "is on another host, which {me} admits only with a key",
     UNWELCOME: "is not admitted by {me}",
     "busy": "is busy, or waits for its own seeds",
     "the peer there has our name": "has the name of {me}",

@@ -196,6 +196,7 @@ class Site:
         self.environment = {
             name: value for name, value in os.environ.items() if not name.startswith("GOSSAMER_")
         }
+        self.environment["GOSSAMER_TRUST_NETWORK"] = "gossip,api"
         paths = [str(Path(__file__).with_name("clocks")), os.environ.get("PYTHONPATH")]
         self.environment["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
         self.hosts = [Host(self, number) for number in range(6)]

@@ -309,7 +309,9 @@ def _cpu_time(uid):
 
 def _helm(command, chart=ROOT / _CHART, *options, tag="new"):
     image = f"--set=image.repository={REPOSITORY},image.tag={tag}"
-    return run("helm", command, "gossamer", chart, image, *options)
+    # The upgrade step for callers without tokens; the last release's chart refuses the value.
+    trust = ["--set=trustNetwork=true"] if tag == "new" else []
+    return run("helm", command, "gossamer", chart, image, *trust, *options)
 
 
 def _gossamer(*words):

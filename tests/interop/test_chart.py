@@ -48,6 +48,7 @@ class Site:
     def install(self, **values):
         """Install or upgrade the chart."""
         self.token = TOKEN if "tokenSecret" in values else ""
+        values = {"trustNetwork": not self.token, **values}
         command = ("upgrade", "--install", "gossamer", str(CHART), f"--namespace={self.namespace}")
         helm(*command, *self.cluster.credentials, values=values, prefix=self.cluster.prefix)
 
@@ -141,7 +142,7 @@ FIRST = {"default.redis-0": 1, "default.redis-1": 2}
 
 def test_replicas_are_rolled_evicted_and_cut_off(open_site):
     """No lookup is wrong or empty. The seed starts late, as when its volume takes long."""
-    helm("lint", "--strict", str(CHART))
+    helm("lint", "--strict", str(CHART), values={"trustNetwork": True})
     site = open_site("mesh")
     site.kubelet.pending.add("gossamer")
     site.install(seeds={"replicas": 1})

@@ -93,7 +93,8 @@ class Release:
 
     def upgrade(self, changes):
         command = ("upgrade", "--install", "gossamer", str(CHART), self._namespace, *self._options)
-        helm(*command, "--history-max=2", *self._cluster.credentials, values=nested(changes))
+        values = nested({"trustNetwork": True, **changes})
+        helm(*command, "--history-max=2", *self._cluster.credentials, values=values)
 
     def refusal(self, changes):
         before = self.objects()

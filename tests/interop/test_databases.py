@@ -2,6 +2,7 @@
 
 import os
 import shlex
+import shutil
 import signal
 import subprocess
 import sys
@@ -49,6 +50,8 @@ class Site:
             (self.app.directory / name).write_text(source)
         self.start(self.app, START_PEER)
         self.wait_for(self.app, "gossamer ready")
+        for host in self.first, self.second:
+            shutil.copy(self.app.directory / "mesh.key", host.directory)
 
     def _words(self, host, script):
         for number, known in enumerate([self.first, self.second, self.app], 5):
@@ -100,7 +103,7 @@ def site(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(CLIENTS), prepend=os.pathsep)
     monkeypatch.setenv("PYTHONUNBUFFERED", "1")
     monkeypatch.setenv("PGDATA", "data")
-    with open_network_lab(tmp_path) as lab:
+    with open_network_lab(tmp_path, trusted=False) as lab:
         yield Site(lab)
 
 

@@ -178,6 +178,7 @@ def deploy(lab, checkout, commands):
     settings = settings.replace("10.0.0.7", deployed[0].host.address)
     settings = settings.replace("10.0.0.8", deployed[1].host.address)
     settings += 'http = "0.0.0.0:8761"\ndns = "0.0.0.0:8600"\n'
+    settings += 'trust-network = "api"\n'  # for the test's callers
     (service,) = blocks("deploy.md", "3. Register your services")
     for machine in deployed:
         shutil.copy(root / "mesh.key", machine.root)

@@ -9,6 +9,7 @@ from functools import partial
 
 import pytest
 from manual import code_blocks, manual_page
+from real.command_line import gossamer
 from real.namespaces import needs_namespaces
 from real.needed import outside_ci
 from real.processes import GOSSAMER, eventually, throughout
@@ -40,6 +41,13 @@ with run_in_thread(PeerConfig(join=sys.argv[1:])) as peer:
     print(json.dumps({one.id: one.address for one in peer.lookup("orders")}))
 """
 PLAIN_APP = "import os\nfrom fastapi import FastAPI\napp = FastAPI()\n"
+
+
+@pytest.fixture
+def lab(untrusted_lab, monkeypatch):
+    """All peers have the key in the variable, as the page says."""
+    monkeypatch.setenv("GOSSAMER_MESH_KEY", gossamer("keygen", "-").out)
+    return untrusted_lab
 
 
 def manual_app(seeds):

@@ -1,5 +1,6 @@
 """What a peer needs in a container: a port for probes, a life as process 1, and any UID."""
 
+import json
 import os
 import signal
 import socket
@@ -82,7 +83,7 @@ def test_grpc_interfaces_take_the_wildcards_of_both_ip_versions(tmp_path):
         f"{flag}={host}:{port}" for flag, port in ports.items() for host in ("0.0.0.0", "[::]")
     ]
     with peers_in(tmp_path) as peers:
-        peer = peers.start("one", *flags)
+        peer = peers.start("one", *flags, "--trust-network", "api")
         assert not peer.info().get("failing")
         for port in (*ports.values(), ports["--nacos"] + 1000):
             socket.create_connection(("127.0.0.1", port), timeout=10).close()
@@ -98,9 +99,11 @@ def test_as_process_1_it_reaps_orphans_and_leaves_on_a_signal(tmp_path):
     marker = tmp_path / "runs"
     with peers_in(tmp_path) as peers:
         prefix = ("unshare", "--pid", "--mount-proc", "--kill-child")
-        peer = peers.start("one", "--allow-scripts", prefix=prefix)
         check = {"script": f"(sleep 0.05 &); echo >> {marker}; exit 2", "interval": 1}
-        peer.register("web", "w1", checks=[check])
+        service = {"name": "web", "id": "w1", "port": 8080, "checks": [check]}
+        (services := tmp_path / "services").mkdir()
+        (services / "web.json").write_text(json.dumps({"service": [service]}))
+        peer = peers.start("one", "--allow-scripts", f"--services-dir={services}", prefix=prefix)
         eventually(lambda: marker.exists() and len(marker.read_text()) >= 3, 30)
         [init] = children(peer.process.pid)
         eventually(lambda: len(children(init)) == 1, 10)

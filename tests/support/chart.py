@@ -43,7 +43,8 @@ def helm(*arguments: str, values: object = None, prefix: tuple[str, ...] = ()) -
 
 
 def render(values: object = None, release: str = "gossamer", namespace: str = "default") -> str:
-    """Return the YAML of all objects of a release."""
+    """Return the YAML of all objects of a release, by default without tokens."""
+    values = {"trustNetwork": True, **(values or {})}
     return helm("template", release, str(CHART), f"--namespace={namespace}", values=values)
 
 

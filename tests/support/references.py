@@ -108,6 +108,9 @@ _ABOUT_VARIABLES: Final = """\
 `gossamer run`, `exec`, `sidecar` and `PeerConfig.from_env()` read a variable for each setting \
 of [the first table](#the-peer) except `serve`: `GOSSAMER_DATA_DIR` for `data_dir`, and so on.
 `GOSSAMER_CONFIG` names the settings file.
+Every peer, even one of a plain `PeerConfig()`, reads \
+[`GOSSAMER_MESH_KEY`](../guides/run/keys.md#the-key-in-a-variable) and \
+[`GOSSAMER_TRUST_NETWORK`](../guides/run/security.md#trust-a-network).
 
 | value | example |
 |---|---|
@@ -128,7 +131,8 @@ running peer is.
 The peer of `exec` and `sidecar` serves no HTTP, and `exec` with a running peer ignores these \
 variables.
 Their command inherits all but `GOSSAMER_NAME`, `GOSSAMER_BIND`, `GOSSAMER_ADVERTISE` and \
-`GOSSAMER_DATA_DIR`, which only one peer can use, and the bridge and handler settings."""
+`GOSSAMER_DATA_DIR`, which only one peer can use, the bridge and handler settings, and \
+`GOSSAMER_MESH_KEY`."""
 
 
 def reference_pages() -> dict[Path, str]:

@@ -1,5 +1,6 @@
-# Create the key of the mesh first:
-#   gossamer keygen mesh.key && kubectl create secret generic gossamer --from-file=mesh.key
+# Create the key of the mesh and a token first, and set tokenSecret to "gossamer":
+#   gossamer keygen mesh.key && gossamer tokengen ops all
+#   kubectl create secret generic gossamer --from-file=mesh.key --from-file=tokens.toml
 
 image:
   # Build deploy/Containerfile, and push it to your registry.
@@ -16,9 +17,11 @@ fullnameOverride: ""
 
 # An existing Secret with the entry mesh.key.
 keySecret: gossamer
-# An existing Secret with the entry tokens.toml; it may be the same one.  Without it, HTTP needs no
-# token.  Probes and metrics never need one.
+# An existing Secret with the entry tokens.toml; it may be the same one.  Probes, metrics and DNS
+# need no token.
 tokenSecret: ""
+# Instead of tokens: every pod that the NetworkPolicy admits may read and change everything.
+trustNetwork: false
 
 # For several clusters in one mesh: a name for this cluster, such as "eu", which begins the names
 # of its peers and the ids of its pods; and seeds outside this release, such as "10.0.0.7:7940".

@@ -53,7 +53,12 @@ class Authenticator:
         """
         self._token_parameter = token_parameter
         peer = str(config.name)
-        self._caller = partial(Caller, peer=peer, audit=None if audit is None else audit.write)
+        self._caller = partial(
+            Caller,
+            peer=peer,
+            audit=None if audit is None else audit.write,
+            peer_runs_scripts=config.allow_scripts,
+        )
         self._aliases: dict[bytes, Callable[[], str]] = {}
         self._needs_certificate = config.http_client_ca is not None
         self._connections: dict[trio.CancelScope, Callable[[], bool]] = {}

@@ -259,6 +259,7 @@ class GuardedCatalog(Guarded):
 
     def register_or_replace(self, wanted: Registration) -> tuple[Instance, bool]:
         """As the catalog's."""
+        current_caller().require_name_for_scripts(wanted.checks)
         done: tuple[Instance, bool] = self._register(wanted=wanted)
         return done
 

@@ -79,8 +79,8 @@ class HeldRing:
         except GossamerError as error:
             if stored != self.stored:
                 logger.error(
-                    "this peer could not save the mesh's key rotation: %s, or edit it so it %s",
-                    *(error, _describe(stored)),
+                    "this peer could not save the mesh's key rotation: %s, %sso it %s",
+                    *(error, "or edit it " if self._read else "", _describe(stored)),
                     extra=self._extra,
                 )
         self.decisions = decisions

@@ -37,6 +37,7 @@ from gossamer.gossip import (
     decode,
     encode,
 )
+from gossamer.peers.inputs.environment import MESH_KEY_VARIABLE
 from gossamer.peers.inputs.watched_files import WatchedFiles
 from gossamer.peers.model import BadInput, ConfigError
 from gossamer.peers.system.files import SecretFiles, remove_leftovers, waiting_for_disk, write_whole
@@ -151,6 +152,25 @@ def read_key_file(path: StrPath) -> KeyRing:
     or if the content is wrong. No message contains a key.
     """
     return _read(path)[0]
+
+
+def read_key_variable(text: str) -> KeyRing:
+    """Return the ring in `ID:KEY`, or in `ID:KEY,ID:KEY`, of which the first encrypts.
+
+    Raises `ConfigError`. No message contains a key.
+    """
+    entries = [entry.partition(":") for entry in text.replace(",", " ").split()]
+    problem = "each key needs its id"  # an implied id would be wrong after a rotation
+    if entries and all(colon for _, colon, _ in entries):
+        try:
+            keys = tuple(_key(name, value) for name, _, value in entries)
+            return KeyRing(keys, keys[0].id)
+        except ProtocolError as error:
+            problem = str(error)
+    raise ConfigError(
+        "config",
+        f"{MESH_KEY_VARIABLE} is invalid: {problem}; write ID:KEY, as 'gossamer keygen -' does",
+    )
 
 
 def _read(path: StrPath) -> tuple[KeyRing, KeyDecisions]:

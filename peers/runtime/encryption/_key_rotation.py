@@ -36,6 +36,7 @@ from gossamer.gossip import (
     the_command,
     the_setting,
 )
+from gossamer.peers.inputs.environment import MESH_KEY_VARIABLE
 from gossamer.peers.model import BadInput, Conflict, KeysInUse, KeysJson
 from gossamer.peers.state.records import KEYS_RECORD, RecordRefused
 from gossamer.peers.system.log import logger
@@ -301,9 +302,10 @@ class Keys:
         self._log_error(
             compose(
                 f"the mesh encrypts with {key_label(key_id)} ({fingerprint.hex()}), which this"
-                " peer does not have: add it with '",
-                the_command("keys add"),
-                "'",
+                " peer does not have: ",
+                compose("add it with '", the_command("keys add"), "'")
+                if self._file
+                else f"add it to {MESH_KEY_VARIABLE}, and restart this peer",
             )
         )
 
@@ -363,7 +365,7 @@ class Keys:
         return self._held.decisions.taking(decision)
 
     def _own_record(self) -> KeyRecord:
-        unsaved = self._file if self._held.unsaved_removals else None
+        unsaved = (self._file or MESH_KEY_VARIABLE) if self._held.unsaved_removals else None
         return KeyRecord(self.ring.accepted, self.ring.use, self._held.decisions, unsaved)
 
     def _tell(self, now: float) -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 import trio
 
 from gossamer.gossip import show_value
+from gossamer.peers.inputs.environment import environment_without_key
 from gossamer.peers.inputs.windows import WINDOWS, describe_errno, refuse_on_windows
 from gossamer.peers.model import (
     ID_LENGTH,
@@ -333,7 +334,7 @@ class CommandCheck:
             kept.extend(piece[: _OUTPUT_MOST - len(kept)])
 
         # With systemd's socket, each run of `systemctl` would cause a warning in the journal.
-        inherited = {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"}
+        inherited = environment_without_key("GOSSAMER_TOKEN", "NOTIFY_SOCKET")
         try:
             code = await run_command(self.command, {**inherited, **self.environment}, keep)
         except OSError as error:

@@ -35,7 +35,7 @@ from gossamer.gossip import (
     site_of,
 )
 from gossamer.peers.inputs.windows import WINDOWS
-from gossamer.peers.runtime.network import Endpoint, connect_to_seed, converse
+from gossamer.peers.runtime.network import Endpoint, OtherHost, connect_to_seed, converse
 from gossamer.peers.system.process import spare_descriptors
 
 from ._info import DRIVER
@@ -476,5 +476,7 @@ def _reason(error: OSError | trio.TooSlowError) -> str:
             return "timeout"
         case ConnectionRefusedError():
             return REFUSAL
+        case OtherHost():
+            return "other host"
         case _:
             return "unreachable"

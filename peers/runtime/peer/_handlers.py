@@ -44,7 +44,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.broadcasts import Broadcast
 from gossamer.peers.model.queries import QUERY_BYTES, Query
-from gossamer.peers.runtime.settings import PeerConfig, exposed_apis, is_local
+from gossamer.peers.runtime.settings import PeerConfig, exposed_apis, has_key, is_local
 from gossamer.peers.runtime.settings.handlers import Handler, read_handlers
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process.commands import describe_status, run_command
@@ -85,11 +85,11 @@ async def check_handlers(config: PeerConfig, *, accepts_plain: bool | None = Non
     if not is_local(config.listens_at[0]):
         remedy = compose("or keep gossip on this host with 127.0.0.1 in ", the_setting("bind"))
         danger = "on lets each host that reaches the gossip port start commands here"
-        if config.key_file is None:
+        if not has_key(config):
             raise ConfigError(
                 "on", compose(f"{danger}: give ", the_setting("key_file"), ", ", remedy)
             )
-        if accepts_plain is None:
+        if accepts_plain is None and config.key_file is not None:
             from gossamer.peers.runtime.encryption import read_key_file
 
             accepts_plain = read_key_file(config.key_file).plain

@@ -30,7 +30,7 @@ from gossamer.gossip import (
     the_setting,
 )
 from gossamer.peers.model import Conflict, Unavailable, forked, format_address
-from gossamer.peers.runtime.network import Endpoint, SeedAddresses, endpoint_metrics
+from gossamer.peers.runtime.network import Endpoint, OwnHost, SeedAddresses, endpoint_metrics
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import GroupCommit, Supervisor
 
@@ -134,6 +134,11 @@ class Lifecycle:
     def is_running(self) -> bool:
         """Whether the peer takes part in the mesh and is not about to leave."""
         return not (self.is_over or self._leave_requested.is_set())
+
+    @property
+    def own_host(self) -> OwnHost | None:
+        """The endpoint, if it keeps the gossip of a peer without a key on this host."""
+        return self._endpoint if isinstance(self._endpoint, OwnHost) else None
 
     @property
     def is_over(self) -> bool:

@@ -10,13 +10,14 @@ import trio
 from gossamer.gossip import PLAIN, KeyRing, Metric, gauge
 from gossamer.peers.inputs.watched_files import POLL_INTERVAL
 from gossamer.peers.model import ConfigError, FailingComponent, Unavailable
-from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.runtime.settings import PeerConfig, key_variable
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import FileThreads, FileTimeout, Supervisor, name_some
 
 if TYPE_CHECKING:
     from gossamer.peers.runtime.access import Authenticator
     from gossamer.peers.runtime.encryption import Keys
+    from gossamer.peers.runtime.network import OwnHost
 
 # In seconds. Only an edit that waits is worth waking an idle peer more often.
 _IDLE_INTERVAL = 5.0
@@ -39,15 +40,33 @@ class NotChecked(ConfigError):
     """A file hangs, so a reload cannot tell whether it is valid."""
 
 
+def ring_in_variable() -> KeyRing | None:
+    """Return the keys in `GOSSAMER_MESH_KEY`, if it is set; raises `ConfigError`."""
+    if (text := key_variable()) is None:
+        return None
+    from gossamer.peers.runtime.encryption import read_key_variable
+
+    return read_key_variable(text)
+
+
 def describe_security(
     config: PeerConfig,
     ring: KeyRing | None,
     access: "Authenticator | None",
     *,
     others_accept_plain: bool = False,
+    stays_on_host: bool = False,
+    is_opened: bool = False,
 ) -> str:
-    """Return the line `security` of `info` and `validate`."""
-    if ring is None or ring.use == PLAIN:
+    """Return the line `security` of `info` and `validate`.
+
+    `is_opened` if a peer that would stay on its host has members elsewhere.
+    """
+    if stays_on_host and not is_opened:
+        clauses = ["gossip has no key, and stays on this host"]
+    elif stays_on_host:
+        clauses = ["gossip is not encrypted, and a peer of this host has opened it to other hosts"]
+    elif ring is None or ring.use == PLAIN:
         clauses = ["gossip is not encrypted"]
     elif ring.plain:
         clauses = ["gossip is encrypted, but plain text is accepted"]
@@ -55,6 +74,10 @@ def describe_security(
         clauses = ["gossip is encrypted, but other members accept plain text"]
     else:
         clauses = ["gossip is encrypted"]
+    if ring is not None and config.key_file is None:
+        clauses.append("the keys are from GOSSAMER_MESH_KEY")
+    elif ring is not None and key_variable() is not None:
+        clauses.append("the key file overrides GOSSAMER_MESH_KEY")
     tokenless = [front for front in ("dns", "probes") if front in config.fronts]
     if config.fronts.keys() - tokenless:
         clauses.append("HTTP needs no token; no TLS" if access is None else access.describe())
@@ -181,8 +204,12 @@ class Security:
         if self.access is not None and self.access.expiry is not None:
             self._certificate_warnings.update(self.access.expiry.warnings())
 
-    def describe(self) -> str:
+    def describe(self, own_host: "OwnHost | None") -> str:
         """Return the line `security`."""
+        if own_host is not None:
+            return describe_security(
+                self._config, None, self.access, stays_on_host=True, is_opened=own_host.is_open
+            )
         if self.keys is None:
             return describe_security(self._config, None, self.access)
         plain = any(PLAIN in record.accepts for _, record in self.keys.heard.living())

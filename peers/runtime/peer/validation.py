@@ -15,12 +15,18 @@ from gossamer.gossip import KeyRing
 from gossamer.peers.inputs.watched_files import name_files
 from gossamer.peers.model import BadInput, BadText, ConfigError
 from gossamer.peers.runtime.network import read_seed_file
-from gossamer.peers.runtime.settings import PeerConfig, SeedKind, parse_seed
+from gossamer.peers.runtime.settings import (
+    PeerConfig,
+    SeedKind,
+    check_gossip_exposure,
+    parse_seed,
+    stays_on_host,
+)
 from gossamer.peers.system.process import FileThreads, FileTimeout
 
 from ._build import check_durable
 from ._fronts_and_sources import SOURCES, check_fronts
-from ._security import NotChecked, describe_security
+from ._security import NotChecked, describe_security, ring_in_variable
 
 _DISK_TIMEOUT = 5.0
 
@@ -57,6 +63,7 @@ async def file_errors(config: PeerConfig, threads: FileThreads | None = None) ->
     """
     checks = _Checks(config, threads)
     await checks.run(check_fronts)
+    await checks.run(check_gossip_exposure)
     ring = await checks.run(_read_mesh_keys, config.key_file)
     if config.bridge is not None:
         from ._bridge_port import read_bridge_keys
@@ -107,13 +114,14 @@ async def security_report(config: PeerConfig) -> tuple[str, list[str]]:
 
         access = Authenticator(config)
     warnings = [] if access is None or access.expiry is None else access.expiry.warnings()
-    return describe_security(config, _read_mesh_keys(config), access), warnings
+    ring = _read_mesh_keys(config)
+    return describe_security(config, ring, access, stays_on_host=stays_on_host(config)), warnings
 
 
 def _read_mesh_keys(config: PeerConfig) -> KeyRing | None:
-    """Return the ring of the key file, if there is one; raises `ConfigError`."""
+    """Return the ring of the key file, or else of the variable; raises `ConfigError`."""
     if config.key_file is None:
-        return None
+        return ring_in_variable()
     from gossamer.peers.runtime.encryption import read_key_file
 
     return read_key_file(config.key_file)

@@ -144,6 +144,7 @@ class Caller:
     """The name of the peer that answers, for the log."""
     audit: Callable[[Mapping[str, object]], None] | None = None
     """Writes a line to the peer's audit log, if it has one."""
+    peer_runs_scripts: bool = False
 
     def record(
         self,
@@ -184,6 +185,20 @@ class Caller:
         if self.name is None:
             raise self.refuse(f"This needs a token with the scope {scope}; send one.")
         raise self.refuse(f"{self.name} may not do this; it needs the scope {scope}.")
+
+    def require_name_for_scripts(self, checks: object) -> None:
+        """Raise 401 if a caller without a name defines a script check that the peer would run.
+
+        Scopes do not suffice: without a token file, every local user has all of them.
+        """
+        if self.name is not None or not self.peer_runs_scripts:
+            return
+        given = checks if isinstance(checks, list | tuple) else ()
+        if any(isinstance(check, Mapping) and check.get("script") is not None for check in given):
+            raise self.refuse(
+                "A script check needs a token or a certificate with the scope operate; send one, or"
+                " put the check in a service file."
+            )
 
     def require_writing(self, key: str, value: bytes) -> None:
         """Raise 401 or 403 if this caller may not write, replace or delete this value of a key."""

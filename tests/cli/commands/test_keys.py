@@ -239,7 +239,8 @@ def test_keys_are_not_changed_from_another_address(starter: Peers, tmp_path: Pat
         except OSError:
             pytest.skip("this machine has no other address than loopback")
         own = probe.getsockname()[0]
-    peer = starter.start("k0", "--key-file", keygen(tmp_path / "mesh.key"), http="0.0.0.0:0")
+    flags = "--key-file", keygen(tmp_path / "mesh.key"), "--trust-network", "api"
+    peer = starter.start("k0", *flags, http="0.0.0.0:0")
     port = peer.http.rpartition(":")[2]
 
     def ask(host: str, data: bytes | None) -> int:

@@ -351,7 +351,7 @@ def test_a_seed_with_another_key_has_one_reason(
     converse(last_call(newcomer), seed.accept(newcomer.address, NOW), NOW)
     [reason] = newcomer.reasons
     assert f" {said}; " in reason.text
-    assert reason.text.endswith("the mesh's key file")
+    assert reason.text.endswith("the mesh's key")
     [refused] = [
         event for event in newcomer.take_output(NOW).events if isinstance(event, KeyRefused)
     ]

@@ -26,6 +26,8 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Final, TypeVar
 
+import pytest
+
 from real.faults import Fault, Firewall, Translation, Transport
 from real.lab_peers import NEIGHBOR, LabPeer
 from real.name_server import NameServer, serve_names
@@ -368,9 +370,13 @@ def _remove_remains() -> None:
 
 @contextmanager
 def open_network_lab(
-    directory: Path, protocol: Mapping[str, float] | None = None
+    directory: Path, protocol: Mapping[str, float] | None = None, *, trusted: bool = True
 ) -> Iterator[NetworkLab]:
-    """Open an empty laboratory; `protocol` has settings for all its peers, such as `QUICK`."""
+    """Open an empty laboratory; `protocol` has settings for all its peers, such as `QUICK`.
+
+    While it is `trusted`, the peers that this process starts need neither a key nor tokens. Tests
+    of the manual turn that off; a shell of `real.shells` never inherits it.
+    """
     settings = None
     if protocol:
         settings = directory / "lab.toml"
@@ -378,4 +384,7 @@ def open_network_lab(
         settings.write_text("\n".join(["[protocol]", *lines, ""]))
     _remove_remains()
     with ExitStack() as stack:
+        if trusted:
+            variables = stack.enter_context(pytest.MonkeyPatch.context())
+            variables.setenv("GOSSAMER_TRUST_NETWORK", "gossip,api")
         yield NetworkLab(directory, stack, settings)

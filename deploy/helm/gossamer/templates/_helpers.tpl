@@ -199,6 +199,14 @@ args:
   {{- toYaml . | nindent 2 }}
   {{- end }}
 env:
+  {{- if and (omit $interfaces "dns") (not $values.tokenSecret) }}
+  {{- if not $values.trustNetwork }}
+  {{- fail "The peers' APIs need tokens: set tokenSecret to a Secret with tokens.toml ('gossamer tokengen' makes it).  If their clients already run without tokens, set trustNetwork=true instead; each pod that the NetworkPolicy admits may then read and change everything." }}
+  {{- end }}
+  # No tokens: each pod that the NetworkPolicy admits may read and change everything.
+  - name: GOSSAMER_TRUST_NETWORK
+    value: api
+  {{- end }}
   {{- $podName := dict "fieldRef" (dict "fieldPath" "metadata.name") }}
   {{- if $values.clusterName }}
   - name: LOCAL_NAME

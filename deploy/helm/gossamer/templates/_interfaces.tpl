@@ -53,7 +53,7 @@ spec:
 {{- end }}
 
 {{- define "gossamer.networkPolicy" -}}
-# Tokens are optional, so the APIs are open only to the pods named here.  The key protects gossip.
+# The APIs are open only to the pods named here.  The key protects gossip.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 {{ include "gossamer.metadata" . }}

@@ -38,6 +38,7 @@ class NodeChecks:
     def add(self, check: SentCheck) -> None:
         """Run a check of this peer; one that exists keeps its status."""
         current_caller().require("operate")
+        current_caller().require_name_for_scripts([check.definition])
         definition = check.definition.copy()
         definition.pop("deregister_after", None)  # as in Consul, this ends only services
         fields = check_record("", self._nodes.own, check.id)

@@ -207,9 +207,26 @@ def test_celerys_processes_leave_with_the_worker(tmp_path: Path, seed: ThreadedP
     """Each process of the prefork pool has a peer of its own."""
     write(tmp_path, "Celery", seed)
     with server(tmp_path, "celery", "-A", "tasks", "worker", "-P", "prefork", "-c", "2") as worker:
-        expect(seed, alive=2)
+
+        def count(status):  # the trial peer of the main process may have joined and left
+            return sum(member.status == status for member in seed.members())
+
+        eventually(lambda: count("alive") == 3, LIMIT)
         worker.send_signal(signal.SIGTERM)
-        expect(seed, left=2)
+        eventually(lambda: count("alive") == 1 and count("left") >= 2, LIMIT)
+        assert count("dead") == 0
+
+
+@pytest.mark.long
+def test_celery_does_not_start_without_the_key(tmp_path, seed):
+    write(tmp_path, "Celery", seed)
+    program = tmp_path / "tasks.py"
+    program.write_text(program.read_text().replace("bind=", 'advertise="10.0.0.8", bind='))
+    command = [sys.executable, "-m", "celery", "-A", "tasks", "worker", "-c", "1"]
+    ended = subprocess.run(
+        command, cwd=tmp_path, capture_output=True, text=True, timeout=LIMIT, check=False
+    )
+    assert (ended.returncode, "needs a key" in ended.stderr) == (1, True), ended.stderr
 
 
 @pytest.mark.long

@@ -97,7 +97,7 @@ async def test_beside_an_encrypted_mesh_it_names_both_remedies(autojump_clock, c
         [reason] = keyless.condition().reasons
     assert reason.code == "not-joined"
     for text in (reason.text, caplog.text):
-        assert "the mesh's key file" in text
+        assert "the mesh's key" in text
         assert "local(cluster=" in text
 
 

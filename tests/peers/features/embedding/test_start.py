@@ -222,7 +222,7 @@ async def test_both_families_can_be_served_at_one_port(autojump_clock: MockClock
     """A front at `::` accepts IPv6 only, so it can have `0.0.0.0` at the same port."""
     port = free_port()
     async with open_town() as town:
-        peer = await town.start(1, http=[f"0.0.0.0:{port}", f"[::]:{port}"])
+        peer = await town.start(1, http=[f"0.0.0.0:{port}", f"[::]:{port}"], trust_network="api")
         assert peer.addresses["http"] == (("0.0.0.0", port), ("::", port))
 
 

@@ -74,7 +74,8 @@ def test_validate_warns_of_a_private_key_that_all_can_read():
 @pytest.mark.parametrize(
     ("settings", "expected"),
     [
-        ("", "gossip is not encrypted; HTTP needs no token; no TLS\n"),
+        ("", "gossip has no key, and stays on this host; HTTP needs no token; no TLS\n"),
+        ('trust-network = "gossip"', "gossip is not encrypted; HTTP needs no token; no TLS\n"),
         ('key-file = "plain.key"', "gossip is not encrypted;"),
         ('key-file = "both.key"', "gossip is encrypted, but plain text is accepted;"),
         ('http-token-file = "tokens.toml"', "HTTP needs no token for all;"),

@@ -14,8 +14,8 @@ TLS = {"http_cert": "cert", "http_key": "key"}
     ("hosts", "settings", "says"),
     [
         (["127.0.0.1", "::1"], {}, None),
-        (["127.0.0.1", "0.0.0.0", "10.0.0.1"], {}, "every host that reaches 0.0.0.0:80 can read"),
-        (["::"], TLS, r"every host that reaches [::]:80 can read"),
+        (["0.0.0.0"], {"trust_network": "api"}, None),
+        (["127.0.0.1", "::", "10.0.0.1"], {"http_token_file": "tokens"}, "are sent to [::]:80"),
         (["10.0.0.1"], {"http_token_file": "tokens"}, "tokens are sent to 10.0.0.1:80 unencrypted"),
         (["10.0.0.1"], {"http_token_file": "tokens", **TLS}, None),
         (["10.0.0.1"], {"http_client_ca": "ca", **TLS}, None),

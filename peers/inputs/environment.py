@@ -1,0 +1,11 @@
+"""The variable with the mesh's key, which the programs that Gossamer starts must not inherit."""
+
+import os
+
+MESH_KEY_VARIABLE = "GOSSAMER_MESH_KEY"
+
+
+def environment_without_key(*others: str) -> dict[str, str]:
+    """Return the variables of this process, without the mesh's key and without `others`."""
+    withheld = {MESH_KEY_VARIABLE, *others}
+    return {name: value for name, value in os.environ.items() if name not in withheld}

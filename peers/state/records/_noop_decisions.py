@@ -8,6 +8,8 @@ becomes an ordinary change with that time: see `OwnerReminders`, and the key-val
 When a member is lost without evidence, the mesh may be partitioned. Then a peer shares its recent
 no-ops as records: so they outlive it, and no peer on its side briefly shows the earlier change.
 Peers remember a shared no-op when its record is gone. The records use only spare room.
+In a fleet some host is always dead, so records also end by age: that of a removal after minutes,
+the others when they no longer count.
 
 A peer with a disk keeps its own no-ops there, as such records but outside its part. So they
 outlive its process also in a partition that it has not noticed yet.
@@ -62,6 +64,10 @@ _CROWDED = 3 / 4
 _RECENT = 180.0
 # In seconds after the last lost member is back: until then, all peers have read the records.
 _SETTLE = 60.0
+# In seconds: how long a removal is shared. Each ordinary deregistration is such a no-op.
+_REMOVALS_SHARED_FOR = 900.0
+# In seconds: how often a peer forgets the no-ops that no longer count.
+_SWEEP_INTERVAL = 3600.0
 # In seconds. A service may report its status every second, and a member may be dead for a day.
 _REPORTS_EVERY = 30.0
 # In milliseconds. Other peers' stamps do not follow a no-op, and the mesh's time differs a little
@@ -111,7 +117,9 @@ class NoopDecisions:
         """By kind, the function that handles a no-op of another peer or an earlier life."""
         # Own no-ops that are not shared yet, each with the time until which it is recent.
         self._unshared = BoundedMap[tuple[NoopKind, Names], float](_SHARED_MOST)
-        self._shared = BoundedMap[str, None](_SHARED_MOST)
+        # The keys of the records, each with the time until which it is shared.
+        self._shared = BoundedMap[str, float](_SHARED_MOST)
+        self._sweep_at = inf
         self._save: Callable[[bool], object] | None = None
         self._unsaved: dict[tuple[NoopKind, Names], None] = {}
         self._is_partitioned: bool | None = None
@@ -128,7 +136,7 @@ class NoopDecisions:
         is_frequent = last is not None and written_at(stamp - last.stamp) < _REPORTS_EVERY * 1000
         stepped = self._mesh.clock.stepped
         noop = NoopDecision(stamp, self._mesh.name, data, stepped, is_of_this_life=True)
-        self._keep(kind, names, noop)
+        self._keep(kind, names, noop, now)
         self._changed(kind, names, is_urgent=not is_frequent)
         self._unshared.keep((kind, names), now + _RECENT)
         if not self._may_be_partitioned():
@@ -147,11 +155,16 @@ class NoopDecisions:
         age_ms = self._mesh.clock.time(now) - made_ms
         is_close = age_ms < _PROMPT_MS and made_ms - written_at(stamp) < _CLOCK_ERROR_MS
         # A no-op from the future was made before the mesh's time was set back.
-        if is_close or not -_PROMPT_MS < age_ms < self._kept_ms + self.skipped_ms(noop, now):
+        if is_close or age_ms <= -_PROMPT_MS or self._seconds_left(noop, now) <= 0:
             del self.known[kind][names]
             self._changed(kind, names)
             return None
         return noop
+
+    def _seconds_left(self, noop: NoopDecision, now: float) -> float:
+        """Return for how long a no-op still counts."""
+        age_ms = self._mesh.clock.time(now) - written_at(noop.stamp)
+        return (self._kept_ms + self.skipped_ms(noop, now) - age_ms) / 1000
 
     def skipped_ms(self, noop: NoopDecision, now: float) -> int:
         """Return how much of a no-op's age is due to steps of the mesh's time."""
@@ -221,7 +234,9 @@ class NoopDecisions:
         """Share the recent no-ops while the mesh may be partitioned; withdraw them afterwards."""
         if now < self.deadline:
             return
-        self.deadline, is_partitioned = inf, self._may_be_partitioned()
+        if now >= self._sweep_at:
+            self._sweep(now)
+        self.deadline, is_partitioned = self._sweep_at, self._may_be_partitioned()
         for (kind, names), until in list(self._unshared.items()):
             if until < now:
                 del self._unshared[kind, names]
@@ -233,12 +248,33 @@ class NoopDecisions:
         if self._whole_since + _SETTLE <= now:
             self._withdraw_all(now)
         elif self._shared:
-            self.deadline = self._whole_since + _SETTLE
+            self.deadline = min(self.deadline, self._whole_since + _SETTLE)
+
+    def _sweep(self, now: float) -> None:
+        """Withdraw the records and forget the no-ops whose time is over."""
+        for key in [key for key, until in self._shared.items() if until <= now]:
+            del self._shared[key]
+            self._mesh.withdraw(key, now)
+        for kind, known in self.known.items():
+            # They are nearly in the order of their age.
+            for names, noop in list(known.items()):
+                if self._seconds_left(noop, now) > 0:
+                    break
+                del known[names]
+                self._changed(kind, names, is_urgent=False)
+        self._sweep_at = min(self._shared.values(), default=inf) + _SETTLE
+        if any(self.known.values()):
+            self._sweep_by(now + _SWEEP_INTERVAL)
+
+    def _sweep_by(self, time: float) -> None:
+        self._sweep_at = min(self._sweep_at, time)
+        self.deadline = min(self.deadline, time)
 
     def counts(self) -> dict[str, int]:
         return {"repeats_forgotten": self._forgotten}
 
-    def _keep(self, kind: NoopKind, names: Names, noop: NoopDecision) -> None:
+    def _keep(self, kind: NoopKind, names: Names, noop: NoopDecision, now: float) -> None:
+        self._sweep_by(now + _SWEEP_INTERVAL)
         if (oldest := self.known[kind].keep(names, noop)) is not None:
             self._forgotten += 1
             self._changed(kind, oldest[0], is_urgent=False)
@@ -260,7 +296,7 @@ class NoopDecisions:
         noop = NoopDecision(stamp, peer, data, self._mesh.clock.stepped)
         known = self.known[kind].get(names)
         if known is None or known.stamp < noop.stamp:
-            self._keep(kind, names, noop)
+            self._keep(kind, names, noop, now)
             if kind in self.arrived:
                 self.arrived[kind](names, noop, now)
         return kind, names
@@ -270,10 +306,14 @@ class NoopDecisions:
         key, noop = _key(kind, names), self.known[kind].get(names)
         if noop is None or self._is_crowded():
             return  # it still counts at this peer
+        if (seconds := self._seconds_left(noop, now)) <= 0:
+            return  # from an earlier life
+        until = now + (min(seconds, _REMOVALS_SHARED_FOR) if kind is NoopKind.REMOVE else seconds)
         with suppress(RecordTooLarge):
             self._mesh.publish(key, _value(noop), now)
             self._whole_since = inf
-            if (oldest := self._shared.keep(key, None)) is not None:
+            self._sweep_by(until + _SETTLE)  # a moment later, so that one change withdraws many
+            if (oldest := self._shared.keep(key, until)) is not None:
                 self._mesh.withdraw(oldest[0], now)
 
     def _withdraw_all(self, now: float) -> None:

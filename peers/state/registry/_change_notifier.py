@@ -13,6 +13,7 @@ which lookups lose the instance:
 from collections import deque
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
+from math import inf
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -118,6 +119,16 @@ class ChangeNotifier:
         self._contests: list[Contested] = []
         self._ended = deque[tuple[float, Shown]](maxlen=_ENDED_MOST)
         self.failed = FailedInstances(mesh, view, lost, self._was_deregistered)
+
+    @property
+    def deadline(self) -> float:
+        """The time at which `tick` must be called next; late, so that one turn drops many."""
+        return min(self.failed.deadline, self._ended[0][0] + 2 * _ENDED_FOR if self._ended else inf)
+
+    def tick(self, now: float) -> None:
+        """Drop the ended instances that nobody can ask for any more."""
+        self._forget_ended(now)
+        self.failed.tick(now)
 
     def wrap(self, notify: Notify) -> Notify:
         """Return a wrapper of `notify` that also reports conflicts of ids to the follower."""

@@ -74,15 +74,25 @@ class Sizes(NamedTuple):
     join: int
 
 
+def slow_down(patch):
+    """Make weeks affordable for peers with `slow_protocol`, and let their caches fill early."""
+    for name in _SLOW_POLLING:
+        patch.setattr(f"gossamer.{name}", 600.0)
+    for name in _SMALL_CACHES:
+        patch.setattr(f"gossamer.{name}", 32)
+    patch.setitem(EventLog.__init__.__kwdefaults__, "events", 200)
+
+
+def slow_protocol():
+    """Return the setting `protocol` of such peers."""
+    return {"probe_interval": _PROBE_INTERVAL}
+
+
 def run_unattended(seed, days, *, has_lasting_peer):
     """Return the sizes of each day, and how many peers ended in which way."""
     with TemporaryDirectory() as directory, pytest.MonkeyPatch.context() as patch:
         schedule_by_seed(patch, seed)
-        for name in _SLOW_POLLING:
-            patch.setattr(f"gossamer.{name}", 600.0)
-        for name in _SMALL_CACHES:
-            patch.setattr(f"gossamer.{name}", 32)
-        patch.setitem(EventLog.__init__.__kwdefaults__, "events", 200)
+        slow_down(patch)
         clock = MockClock(autojump_threshold=0)
         return trio.run(_run, Random(seed), Path(directory), days, has_lasting_peer, clock=clock)
 
@@ -135,7 +145,7 @@ class _Fleet:
         ip = self._rng.choice([ip for ip in _HOSTS if ip not in taken])
         self._network.fabric.power_on(ip)
         settings.setdefault("name", f"host-{self._rng.getrandbits(32):08x}")
-        protocol = {"probe_interval": _PROBE_INTERVAL}
+        protocol = slow_protocol()
         config = PeerConfig(bind=f"{ip}:{PORT}", join=taken[:2], protocol=protocol, **settings)
         peer = await self._nursery.start(self._serve, config, self._network.host(ip))
         with trio.fail_after(60):
@@ -218,7 +228,7 @@ class _Fleet:
         await trio.sleep(5)
         self._check()
         measured = self.lasting or fresh
-        memory = _deep_size(measured)
+        memory = deep_size(measured)
         await self._end(fresh, "leave")
         disk = _database_size(Path(measured.config.data_dir))
         rmtree(data_dir)
@@ -232,7 +242,7 @@ def _database_size(data_dir):
         return database.execute(query).fetchone()[0]
 
 
-def _deep_size(peer):
+def deep_size(peer):
     """Return the bytes of all objects that only this peer refers to."""
     seen, pending, size = set(), [peer], 0
     while pending:

@@ -12,6 +12,7 @@ instance with its id or its address again.
 from collections.abc import Callable, Iterator
 from functools import cache
 from itertools import takewhile
+from math import inf
 
 from gossamer.gossip import BoundedMap, Status
 from gossamer.peers.model import Instance, one_name
@@ -23,6 +24,8 @@ from ._lost_services import LostServices
 
 FAILED_FOR = 3600.0
 MAX_REMEMBERED = 10_000
+# In seconds: how long an old entry may wait, so that one turn drops many.
+_DROPPED_WITHIN = 60.0
 
 
 class FailedInstances:
@@ -42,6 +45,23 @@ class FailedInstances:
         self._ended = BoundedMap[InstanceKey, tuple[float, Shown]](MAX_REMEMBERED)
         # The instances whose last end was an expiry, even if they are listed again; oldest first.
         self._expired = BoundedMap[InstanceKey, tuple[float, Shown]](MAX_REMEMBERED)
+        self.deadline = inf
+        """The time at which `tick` must be called next."""
+
+    def tick(self, now: float) -> None:
+        """Drop the instances that ended over `FAILED_FOR` ago; each may be large."""
+        if now < self.deadline:
+            return
+        self.deadline = inf
+        for ends in (self._ended, self._expired):
+            for subject, (since, _) in list(ends.items()):
+                if now < since + FAILED_FOR:
+                    self._drop_in_time(since)
+                    break
+                del ends[subject]
+
+    def _drop_in_time(self, since: float) -> None:
+        self.deadline = min(self.deadline, since + FAILED_FOR + _DROPPED_WITHIN)
 
     def listed(self, subject: InstanceKey) -> None:
         """Note that lookups show an instance."""
@@ -53,6 +73,7 @@ class FailedInstances:
         was_outdated = not shown.verified and self._view.is_here(shown.owner)
         if why not in ("deregistered", "peer-died") and not was_outdated:
             self._ended.keep(subject, (now, shown))
+            self._drop_in_time(now)
         if why == "lease-over" and not was_outdated:
             self._expired.keep(subject, (now, shown))
         else:

@@ -100,7 +100,8 @@ def check_seed_exposure(config: PeerConfig, seed: Seed) -> None:
     is_here = seed.kind is SeedKind.ADDRESS and is_local(seed.target)
     # From loopback, no seed leads to another host.
     if not (is_here or is_local(config.listens_at[0])) and stays_on_host(config):
-        raise _needs_key("join", seed.text)
+        problem = f"the seed {seed.text} is not loopback, and a mesh of several hosts needs a key: "
+        raise ConfigError("join", compose(problem, KEY_REMEDIES))
 
 
 def _needs_key(setting: str, value: str) -> ConfigError:

@@ -259,7 +259,7 @@ def test_watch_runs_its_command_where_there_is_a_shell_and_ends_at_ctrl_c():
     assert (ended.returncode, ended.stdout) == (130, "orders\n"), ended.stderr
 
 
-def test_a_check_is_refused_only_where_windows_would_run_it():
+def test_a_check_is_refused_only_where_windows_would_run_it(tmp_path):
     program = """
 from gossamer import BadInput, CheckFailed, CommandCheck, PeerConfig, ProcessCheck, run_in_thread
 from gossamer.client import attach
@@ -271,7 +271,7 @@ def register(at, **fields):
 checks = CommandCheck(["true"]), ProcessCheck(os.getpid())
 definitions = {"script": "true"}, {"process": os.getpid()}
 settings = PeerConfig(bind="127.0.0.1:0", allow_scripts=True)
-with run_in_thread(settings) as own, attach(sys.argv[1]) as remote:
+with run_in_thread(settings) as own, attach(sys.argv[1], token="t" * 24) as remote:
     for check, definition in zip(checks, definitions):
         register(remote, checks=[definition])
         register(remote, check=check)
@@ -283,8 +283,12 @@ with run_in_thread(settings) as own, attach(sys.argv[1]) as remote:
             print(error)
     print(len(own.services()))
 """
+    (tokens := tmp_path / "tokens.toml").write_text(
+        f'[ops]\ntoken = "{"t" * 24}"\nscopes = ["all"]'
+    )
+    tokens.chmod(0o600)
     settings = PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0", allow_scripts=True)
-    with run_in_thread(settings) as peer:
+    with run_in_thread(settings.merge(http_token_file=tokens)) as peer:
         host, port = peer.addresses["http"][0]
         ended = on_windows(program, f"{host}:{port}")
     script, process = ([f"a {kind} check {_NEEDS_WSL}"] * 4 for kind in ("script", "process"))

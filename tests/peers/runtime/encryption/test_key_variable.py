@@ -15,6 +15,7 @@ from gossamer.gossip import KeyRing
 from gossamer.peers import (
     CommandCheck,
     ConfigError,
+    Conflict,
     PeerConfig,
     make_key,
     open_peer,
@@ -77,7 +78,7 @@ async def test_it_works_beside_key_files_which_win(tmp_path, monkeypatch):
         assert "the key file overrides GOSSAMER_MESH_KEY" in second.info().security
         assert [len(peer.keys.list()["keys"]) for peer in (first, second)] == [2, 1]
         second.keys.add(other)
-        with pytest.raises(ConfigError, match="GOSSAMER_MESH_KEY: change it"):
+        with pytest.raises(Conflict, match="GOSSAMER_MESH_KEY: change it"):
             first.keys.use(2, force=True)
         assert SECRET not in json.dumps([first._fronts.settings.effective(), repr(first.config)])
 

@@ -378,3 +378,22 @@ print("loopback:", create_app("c", bind="127.0.0.1:{local}").address[1] == {loca
 """
     lines = in_task(body).splitlines()
     assert {"free: True", "in use: False", "loopback: False"} <= {*lines}, lines
+
+
+def test_a_forked_worker_joins_its_parents_peer_without_a_key():
+    """The parent advertises the host's address, which as a seed would need a key."""
+    program = """
+import os
+from flask import Flask
+from gossamer import PeerConfig, start_peer
+from gossamer.contrib.flask import register
+
+parent = start_peer(PeerConfig(bind="0.0.0.0:0"))
+parent.register("stock", port=1)
+handle = register(Flask("shop"), parent, "shop", port=2)
+if os.fork() == 0:
+    print("instances:", len(handle.wait_for("stock", timeout=30)), flush=True)
+    os._exit(0)
+os.wait()
+"""
+    assert "instances: 1" in python("-c", program)

@@ -159,10 +159,15 @@ with attach(${[text(tls ? url : at), ...secrets].join(", ")}) as peer:
     const call = /^[a-z][a-z0-9-]*$/.test(name) && name !== "localhost" ? [`http://${name}/`] : ["-H", `Host: ${name}`, OUTBOUND];
     // Any port, since this peer may have the usual one.
     const own = isLoopback(info.address) ? split(info.address).host : info.address.startsWith("[") ? "[::]" : "0.0.0.0";
+    // Without a key, a seed must be on loopback, unless the mesh trusts its network.
+    const needsKey = !info.keys && !isLoopback(info.address);
+    const staysHere = needsKey && info.security?.includes("stays on this host");
+    const seed = staysHere ? `127.0.0.1:${split(info.address).port}` : info.address;
     return {
       says: `This runs a program beside its own peer and Envoy. ${isTcp ? "It finds the service at 127.0.0.1:15002." : "Put yours in place of curl."}${info.keys ? " mesh.key is the key file of your mesh." : ""}`,
       code: shell(
-        "gossamer", "sidecar", "caller", "--port", "none", "--bind", `${own}:0`, "--join", info.address,
+        "gossamer", "sidecar", "caller", "--port", "none", "--bind", `${own}:0`, "--join", seed,
+        needsKey && !staysHere && ["--trust-network", "gossip"],
         info.cluster !== "default" && option("--cluster", info.cluster), info.keys && ["--key-file", "mesh.key"],
         option("--namespace", namespace),
         ...(isTcp ? ["--upstream", `${name}=15002`, "--", "./your-program"] : ["--", "curl", ...call]),

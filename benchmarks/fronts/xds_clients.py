@@ -74,8 +74,12 @@ def follow(xds: int, clients: int, services: int, told: Connection) -> None:
     import asyncio
 
     import grpc.aio
-    from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
-    from envoy.service.discovery.v3.discovery_pb2 import DiscoveryRequest, DiscoveryResponse
+
+    from gossamer.peers.fronts.xds._messages import (
+        ClusterLoadAssignment,
+        DiscoveryRequest,
+        DiscoveryResponse,
+    )
 
     names = "listener.v3.Listener", "route.v3.RouteConfiguration", "cluster.v3.Cluster"
     endpoints = "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment"

@@ -20,15 +20,7 @@ def install_advice(extra: str) -> str:
 
     It has no command with our name, which an installer would look up on PyPI, where it is not ours.
     """
-    if extra != "xds":
-        return (
-            f"reinstall Gossamer with the extra {extra!r}, from its checkout or from Git;"
-            " docs/start/install.md has the commands"
-        )
     return (
-        "install the command in an environment of its own, and run it from there. In Gossamer's"
-        " checkout: python3 -m venv ~/gossamer-xds && ~/gossamer-xds/bin/pip install '.[xds]'."
-        " Only a program that serves xDS itself needs the extra in its own environment, but"
-        " beware: xds-protos overwrites files of OpenTelemetry and Google's packages; see"
-        " docs/start/install.md"
+        f"reinstall Gossamer with the extra {extra!r}, from its checkout or from Git;"
+        " docs/start/install.md has the commands"
     )

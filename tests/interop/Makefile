@@ -11,9 +11,9 @@ PACKAGES := default-jdk-headless maven nodejs npm prometheus bind9-dnsutils dnsm
 	haproxy podman runc netavark iptables catatonit busybox-static chromium-headless-shell \
 	redis-server lua5.1 lua-socket lua-cjson
 
-.PHONY: usual all tools helm kubelet javascript databases resolved
+.PHONY: usual all tools helm kubelet javascript databases resolved xds-protos
 
-usual: helm resolved $(addprefix $(BUILD)/,.java .clients kubernetes docker consul-client envoy \
+usual: helm resolved xds-protos $(addprefix $(BUILD)/,.java .clients kubernetes docker consul-client envoy \
 	nacos-python-0.1.17 nacos-python-3.2.0)
 
 all: usual $(BUILD)/coredns $(BUILD)/web-servers
@@ -40,6 +40,14 @@ $(BUILD)/.clients: clients/package.json
 	@cp $< $(BUILD)/clients
 	@npm install --prefix $(BUILD)/clients --no-package-lock --no-audit --no-fund --silent
 	@touch $@
+
+xds-protos: $(BUILD)/xds-protos
+
+# Apart from .venv, since it overwrites files of other packages.
+$(BUILD)/xds-protos:
+	@echo "Installing Envoy's messages ..."
+	@'$(PYTHON)' -m pip install --quiet --disable-pip-version-check --no-compile --no-deps --target $@ \
+		--constraint ../constraints.txt xds-protos==1.85.0 protobuf || { rm -rf $@; exit 1; }
 
 # Each version of the client has an environment of its own.
 $(BUILD)/nacos-python-%: | tools

@@ -11,14 +11,15 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 
 pytest.importorskip("grpc")
-pytest.importorskip("envoy")
+pytest.importorskip("google.protobuf")
 
 import grpc
-from envoy.service.discovery.v3.discovery_pb2 import DiscoveryRequest
 from real.grpc_clients import ask, connected, converse
 from real.processes import everywhere, peers_in
 from vendors.nacos_grpc import decode, encode
 from vendors.xds_streams import ENDPOINTS, ROUTE
+
+from gossamer.peers.fronts.xds._messages import DiscoveryRequest
 
 pytestmark = [pytest.mark.processes, pytest.mark.extras]
 

@@ -5,17 +5,18 @@ from pathlib import Path
 import pytest
 
 pytest.importorskip("grpc")
-pytest.importorskip("envoy")
+pytest.importorskip("google.protobuf")
 
 import dns.message
 import dns.query
 import grpc
-from envoy.service.discovery.v3.discovery_pb2 import DiscoveryRequest
 from real.command_line import gossamer
 from real.grpc_clients import ask, connected, plain
 from real.ports import free_port
 from real.processes import eventually, peers_in
 from vendors.nacos_grpc import decode, encode
+
+from gossamer.peers.fronts.xds._messages import DiscoveryRequest
 
 pytestmark = [pytest.mark.processes, pytest.mark.extras]
 

@@ -9,9 +9,6 @@ from functools import cache
 from typing import Any
 
 import trio
-from envoy.config.route.v3.route_pb2 import RouteConfiguration
-from envoy.service.discovery.v3.discovery_pb2 import DeltaDiscoveryRequest, DeltaDiscoveryResponse
-from google.protobuf.json_format import MessageToDict
 
 from gossamer.peers.model import ALL_NAMESPACES
 from gossamer.peers.model.api import Catalog
@@ -19,6 +16,12 @@ from gossamer.peers.system.grpc import GrpcStream
 from gossamer.peers.system.http import HttpError
 
 from ._encoding import CLUSTER, ROUTE, Resource, encode, wrap
+from ._messages import (
+    DeltaDiscoveryRequest,
+    DeltaDiscoveryResponse,
+    MessageToDict,
+    RouteConfiguration,
+)
 from ._requests import is_small, require_reading
 from ._routes import ALL_SERVICES, route_to_others
 from ._tunnels import PLAIN_NAME

@@ -20,12 +20,6 @@ from math import inf
 from typing import Any, Final
 
 import trio
-from envoy.service.discovery.v3.discovery_pb2 import (
-    DeltaDiscoveryRequest,
-    DeltaDiscoveryResponse,
-    DiscoveryRequest,
-    DiscoveryResponse,
-)
 
 from gossamer.peers.model import ALL_NAMESPACES, one_namespace, split_name
 from gossamer.peers.system.grpc import GrpcStream
@@ -35,6 +29,12 @@ from ._clusters import read_features
 from ._encoding import CLUSTER, ENDPOINTS, LISTENER, ROUTE, Resource, pack
 from ._kept_pools import pools_in, with_pools, without_pools
 from ._listings import Listing
+from ._messages import (
+    DeltaDiscoveryRequest,
+    DeltaDiscoveryResponse,
+    DiscoveryRequest,
+    DiscoveryResponse,
+)
 from ._mutual_tls import TLS_KEYS, read_mutual_tls
 from ._ports import read_upstreams
 from ._requests import (

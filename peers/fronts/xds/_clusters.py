@@ -11,11 +11,8 @@ from collections.abc import Mapping
 from functools import cache
 from typing import Any, Final
 
-from envoy.config.cluster.v3.cluster_pb2 import Cluster
-from envoy.extensions.transport_sockets.tls.v3.tls_pb2 import UpstreamTlsContext
-from envoy.extensions.upstreams.http.v3.http_protocol_options_pb2 import HttpProtocolOptions
-
 from ._encoding import FROM_STREAM, TYPE, encode
+from ._messages import Cluster, HttpProtocolOptions, UpstreamTlsContext
 
 ENVOY: Final = "envoy"
 """The feature of each Envoy, whatever its bootstrap. gRPC refuses a cluster with transports."""

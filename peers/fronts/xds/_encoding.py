@@ -4,12 +4,14 @@ from collections.abc import Mapping
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
-from envoy.config.cluster.v3.cluster_pb2 import Cluster
-from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
-from envoy.config.listener.v3.listener_pb2 import Listener
-from envoy.config.route.v3.route_pb2 import RouteConfiguration
-from google.protobuf.any_pb2 import Any as Packed
-from google.protobuf.json_format import ParseDict
+from ._messages import (
+    Cluster,
+    ClusterLoadAssignment,
+    Listener,
+    Packed,
+    ParseDict,
+    RouteConfiguration,
+)
 
 TYPE: Final = "type.googleapis.com/"
 LISTENER, ROUTE, CLUSTER, ENDPOINTS = (
@@ -24,7 +26,7 @@ class Resource(NamedTuple):
 
     version: str
     """Differs after each change of the content, and is equal at all peers."""
-    packed: Packed
+    packed: Any
     size: int
     """In bytes."""
 

@@ -3,12 +3,11 @@
 from collections.abc import Sequence
 from typing import Any
 
-from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
-
 from gossamer.peers.inputs.ranking import serving_tiers
 from gossamer.peers.model import TLS_MARK, Canary, Instance
 
 from ._clusters import TRANSPORT
+from ._messages import ClusterLoadAssignment
 from ._requests import CANARY
 
 _HEALTHY = 1

@@ -6,16 +6,12 @@ call; it does not register the server.
 
 from typing import Any
 
-from envoy.config.listener.v3.listener_pb2 import Listener
-from envoy.extensions.filters.http.router.v3.router_pb2 import Router
-from envoy.extensions.filters.network.http_connection_manager.v3 import (
-    http_connection_manager_pb2 as connections,
-)
+from ._messages import HttpConnectionManager, Listener, Router
 
 
 def listener_for_server(name: str, host: str, port: int) -> Any:
     """Return the listener; a server refuses one with another address than its own."""
-    manager = connections.HttpConnectionManager()
+    manager = HttpConnectionManager()
     manager.http_filters.add(name="router").typed_config.Pack(Router())
     route = manager.route_config.virtual_hosts.add(name="all", domains=["*"]).routes.add()
     route.match.prefix = ""

@@ -13,7 +13,6 @@ from functools import lru_cache
 from typing import Any, Final
 
 import trio
-from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 from google.protobuf.message import DecodeError
 
 from gossamer.peers.model import FAILOVER, Instance, format_address, split_name
@@ -22,6 +21,7 @@ from gossamer.peers.model.removals import Removals, is_drained
 from gossamer.peers.system.http import Pacer
 
 from ._encoding import Resource, pack
+from ._messages import ClusterLoadAssignment
 
 # A client returns all its versions in one request. Larger pools are not carried, and stay whole.
 _MAX_CHARACTERS: Final = 1024

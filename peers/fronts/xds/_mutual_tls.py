@@ -11,13 +11,11 @@ import re
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from envoy.config.cluster.v3.cluster_pb2 import Cluster
-from envoy.extensions.transport_sockets.tls.v3.tls_pb2 import UpstreamTlsContext
-
 from gossamer.peers.model import TLS_MARK, certificate_name
 from gossamer.peers.system.http import HttpError
 
 from ._encoding import encode
+from ._messages import Cluster, UpstreamTlsContext
 
 TLS_KEYS: Final = "tls", "tls_folder", "tls_domain"
 """The texts in the metadata of a node that `read_mutual_tls` takes."""

@@ -18,11 +18,6 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence, Set as AbstractSet
 from typing import Any, NamedTuple
 
-from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
-from envoy.config.route.v3.route_pb2 import RouteConfiguration
-from google.protobuf.any_pb2 import Any as Packed
-from google.protobuf.json_format import MessageToDict
-
 from gossamer.peers.model import FAILOVER, Instance, Lookup, Traffic, split_name
 from gossamer.peers.model.api import BoundedMap, Catalog, KeyValueAccess
 from gossamer.peers.system.http import Pacer
@@ -41,6 +36,7 @@ from ._encoding import (
 from ._endpoints import assign
 from ._grpc_servers import listener_for_server
 from ._listings import Listing, Listings
+from ._messages import ClusterLoadAssignment, MessageToDict, Packed, RouteConfiguration
 from ._mutual_tls import MutualTls, secure
 from ._ports import at_port, name_of, share_connections
 from ._requests import (

@@ -342,9 +342,8 @@ def _read(request: Request) -> Sequence[object]:
 
 def _features(request: Request) -> frozenset[str]:
     """Return the features of a client, as if its node had come in a stream."""
-    from envoy.config.core.v3.base_pb2 import Node
-
     from ._clusters import ENVOY, read_features
+    from ._messages import Node
 
     node = Node(user_agent_name=ENVOY if request.fields["is_envoy"] else "")
     listed = request.fields["features"]

@@ -9,19 +9,6 @@ from collections.abc import Collection, Sequence
 from functools import cache, lru_cache
 from typing import Any, Final, NamedTuple
 
-from envoy.config.listener.v3.listener_pb2 import Listener
-from envoy.config.route.v3.route_components_pb2 import Route
-from envoy.config.route.v3.route_pb2 import RouteConfiguration
-from envoy.extensions.filters.http.router.v3.router_pb2 import Router
-from envoy.extensions.filters.network.http_connection_manager.v3 import (
-    http_connection_manager_pb2 as connections,
-)
-from envoy.extensions.retry.host.previous_hosts.v3.previous_hosts_pb2 import PreviousHostsPredicate
-from envoy.extensions.retry.priority.previous_priorities.v3.previous_priorities_config_pb2 import (
-    PreviousPrioritiesConfig,
-)
-from google.protobuf.json_format import MessageToDict, ParseDict
-
 from gossamer.peers.model import Traffic, split_name
 
 from ._conflicts import as_host
@@ -29,6 +16,16 @@ from ._encoding import (
     FROM_STREAM,
     TYPE,
     encode,
+)
+from ._messages import (
+    HttpConnectionManager,
+    Listener,
+    MessageToDict,
+    ParseDict,
+    PreviousHostsPredicate,
+    PreviousPrioritiesConfig,
+    RouteConfiguration,
+    Router,
 )
 from ._ports import NO_PORTS, Ports
 from ._requests import CANARY, PORT
@@ -69,12 +66,6 @@ _REFUSALS: Final = {
 _RETRIES: Final = 3
 # The largest body that Envoy keeps for a retry; by default 1 MiB, or an HTTP/2 stream's window.
 _RETRY_BYTES: Final = 16 * 2**20
-# An older xds-protos has only the deprecated field, for which Envoy logs a warning per route.
-_RETRY_BYTES_FIELD: Final = (
-    "request_body_buffer_limit"
-    if "request_body_buffer_limit" in Route.DESCRIPTOR.fields_by_name
-    else "per_request_buffer_limit_bytes"
-)
 _RETRY_POLICY: Final = {
     "retryHostPredicate": [{"name": "others", "typedConfig": {"@type": _HOSTS}}],
     "hostSelectionRetryMaxAttempts": 5,
@@ -112,7 +103,7 @@ def host_as_json(host: Host) -> str:
 
 def listener_for_grpc(name: str, route: str) -> Any:
     """Return a listener, which only names a route."""
-    manager = connections.HttpConnectionManager.FromString(_manager())
+    manager = HttpConnectionManager.FromString(_manager())
     manager.rds.route_config_name = route
     listener = Listener(name=name)
     listener.api_listener.api_listener.Pack(manager, deterministic=True)
@@ -125,7 +116,7 @@ def _manager() -> bytes:
         "rds": {"configSource": FROM_STREAM},
         "httpFilters": [{"name": "router", "typedConfig": {"@type": _ROUTER}}],
     }
-    return encode(document, connections.HttpConnectionManager())
+    return encode(document, HttpConnectionManager())
 
 
 def _domains_of(service: str) -> list[str]:
@@ -268,7 +259,7 @@ def _repeating(cluster: str, rules: Traffic) -> list[dict[str, Any]]:
             "retryOn": _NEVER_ARRIVED,
             "retriableHeaders": [_marked("unreached")],
         }
-        reading[_RETRY_BYTES_FIELD] = any_other[_RETRY_BYTES_FIELD] = _RETRY_BYTES
+        reading["requestBodyBufferLimit"] = any_other["requestBodyBufferLimit"] = _RETRY_BYTES
     # The calling program could pass it on, and bootstraps before 0.7.0 do not remove it.
     return [{**each, "responseHeadersToRemove": [_SILENT]} for each in (reading, any_other)]
 

@@ -7,9 +7,8 @@ So these clients get the endpoints in the same way as the clusters, through thei
 from functools import lru_cache
 from typing import Final
 
-from envoy.config.cluster.v3.cluster_pb2 import Cluster
-
 from ._encoding import CLUSTER, Resource, encode, wrap
+from ._messages import Cluster
 
 PEERS: Final = "gossamer/peers"
 """The cluster of peers in our bootstraps."""

@@ -8,13 +8,11 @@ import json
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from envoy.config.cluster.v3.cluster_pb2 import Cluster
-from envoy.extensions.transport_sockets.tls.v3.tls_pb2 import UpstreamTlsContext
-
 from gossamer.peers.model import numeric
 from gossamer.peers.system.http import HttpError
 
 from ._encoding import encode
+from ._messages import Cluster, UpstreamTlsContext
 
 VERIFY_KEY: Final = "verify_https"
 _MAX_LENGTH: Final = 65_536

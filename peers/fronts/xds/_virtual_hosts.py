@@ -10,11 +10,8 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import Any, Final
 
-from envoy.config.route.v3.route_components_pb2 import VirtualHost
-from envoy.config.route.v3.route_pb2 import RouteConfiguration
-from google.protobuf.json_format import ParseDict
-
 from ._encoding import FROM_STREAM, TYPE, Resource, pack
+from ._messages import ParseDict, RouteConfiguration, VirtualHost
 from ._routes import ALL_SERVICES, Host, route_to, route_to_others
 
 HOSTS: Final = TYPE + VirtualHost.DESCRIPTOR.full_name

@@ -6,15 +6,16 @@ from functools import partial
 from typing import Any
 
 import trio
-from envoy.service.discovery.v3.discovery_pb2 import (
+
+from gossamer.peers import Peer
+from gossamer.peers.fronts.xds._messages import (
     DeltaDiscoveryRequest,
     DeltaDiscoveryResponse,
     DiscoveryRequest,
     DiscoveryResponse,
+    MessageToDict,
+    ParseDict,
 )
-from google.protobuf.json_format import MessageToDict, ParseDict
-
-from gossamer.peers import Peer
 from gossamer.peers.fronts.xds._push import Discovery
 from gossamer.peers.runtime.access import Authenticator
 from gossamer.peers.system.grpc import GrpcCall, GrpcStream

@@ -11,12 +11,11 @@ from itertools import combinations_with_replacement, product
 from typing import Any, NamedTuple, TypeVar
 from urllib.parse import quote, urlencode
 
-from envoy.service.discovery.v3.discovery_pb2 import DeltaDiscoveryRequest, DiscoveryRequest
-from google.protobuf.json_format import ParseDict
 from vendors import eureka, nacos_wire
 
 from gossamer.peers.fronts.xds._client_streams import KINDS
 from gossamer.peers.fronts.xds._encoding import CLUSTER
+from gossamer.peers.fronts.xds._messages import DeltaDiscoveryRequest, DiscoveryRequest, ParseDict
 from gossamer.peers.fronts.xds._virtual_hosts import HOSTS
 from gossamer.peers.model import TRAFFIC_KEYS
 from gossamer.peers.system.http import HttpError, Route

@@ -2,7 +2,7 @@
 
 import pytest
 
-pytest.importorskip("envoy")
+pytest.importorskip("google.protobuf")
 
 from campaigns.fleet_history import Fleet
 from campaigns.operator_history import run_history

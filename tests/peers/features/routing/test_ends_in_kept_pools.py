@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-pytest.importorskip("envoy")
+pytest.importorskip("google.protobuf")
 
 import trio
 from real.needed import sampled

@@ -42,7 +42,7 @@ def balanced(balancer):
 @asynccontextmanager
 async def open_callers(peer):
     """Yield a function that returns the addresses which each kind of caller would call now."""
-    pytest.importorskip("envoy")
+    pytest.importorskip("google.protobuf")
     from vendors.xds_streams import ENDPOINTS, discovering
 
     resolver, balancer = open_resolver(peer), Balancer(peer, "db", policy="round-robin")

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-pytest.importorskip("envoy")
+pytest.importorskip("google.protobuf")
 
 import trio
 from trio.testing import MockClock
@@ -211,7 +211,7 @@ async def test_a_refusal_is_logged_with_its_reason(
         stream = connect()
         await stream.say(CLUSTER, "orders", node=NODE)
         found = await stream.hear()
-        error = {"code": 3, "message": "I do not like it"}
+        error = {"message": "I do not like it"}
         await stream.say(CLUSTER, "orders", response_nonce=found.nonce, error_detail=error)
         assert await stream.is_quiet()
     assert "shop at 192.0.2.10 refuses a Cluster: I do not like it" in caplog.text

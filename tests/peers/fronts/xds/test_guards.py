@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-pytest.importorskip("envoy")
+pytest.importorskip("google.protobuf")
 
 import trio
 from trio.testing import MockClock

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-pytest.importorskip("envoy")
+pytest.importorskip("google.protobuf")
 
 from trio.testing import MockClock
 from vendors.xds_streams import CLUSTER, ENDPOINTS, discovering

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Callable
 
 import pytest
 
-pytest.importorskip("envoy")
+pytest.importorskip("google.protobuf")
 
 import trio
 from trio.testing import MockClock

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-pytest.importorskip("envoy")
+pytest.importorskip("google.protobuf")
 
 import trio
 from trio.testing import MockClock

@@ -15,7 +15,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-pytest.importorskip("envoy")
+pytest.importorskip("google.protobuf")
 
 from real.needed import outside_ci
 from scopes import route_scope, scope_kind

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from gossamer.cli.envoy.http_options import DELAYED_CLOSE, cluster_options, manager_options
+from gossamer.cli.envoy.http_options import cluster_options, manager_options
 from gossamer.cli.envoy.parts import (
     EXTENSIONS,
     PROGRAM,
@@ -37,7 +37,6 @@ def inbound_section(at: Address, port: int, scheme: str | None = None, name: str
     table = {"name": "inbound", "virtual_hosts": [host], "response_headers_to_remove": [MARK]}
     routes = {
         **manager_options(default_host="localhost"),
-        **DELAYED_CLOSE,
         "route_config": table,
         "local_reply_config": {"mappers": marks()},
     }

@@ -224,7 +224,6 @@ TABLE = [
     (burst, (Http, Tcp), "whole"),
     (burst_on_one_channel, (Grpc,), "whole"),
     (cancelled_calls, EVERY, "whole"),
-    (early_responses, (Http, HttpClose), "413"),
     (early_responses, (Grpc,), "OUT_OF_RANGE"),
     (aborted_response, (Http,), "broken"),
     (aborted_response, (Grpc,), "ABORTED"),
@@ -251,8 +250,16 @@ def test_calls_end_as_direct_ones_do(site, calls, kind, expected):
     assert count_outcomes(calls, site.through_sidecars, kind) == direct
 
 
+@pytest.mark.parametrize("kind", [Http, HttpClose])
+def test_an_upload_that_is_refused_early_fails_visibly(site, kind):
+    """The inbound port closes at once, so the caller's Envoy may lose the response."""
+    outcomes = count_outcomes(early_responses, site.through_sidecars, kind)
+    assert set(outcomes) - {"503"} == {"413"}
+
+
 @pytest.mark.parametrize(
-    ("calls", "expected"), [(pausing_readers, "whole"), (early_responses, "413")]
+    ("calls", "kind"),
+    [(pausing_readers, Http), (pausing_readers, HttpClose), (slow_readers, HttpClose)],
 )
-def test_keep_alive_protects_a_caller_without_a_sidecar(site, calls, expected):
-    assert set(count_outcomes(calls, site.at_inbound_port, Http)) == {expected}
+def test_a_slow_caller_without_a_sidecar_gets_the_whole_response(site, calls, kind):
+    assert set(count_outcomes(calls, site.at_inbound_port, kind)) == {"whole"}

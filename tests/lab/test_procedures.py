@@ -245,7 +245,7 @@ def test_no_procedure_fails_a_request(lab, machines, record_property):
 def test_an_upgrade_with_a_wrong_key_stops_at_the_first_host(machines):
     first = machines[0]
     first.run("gossamer keygen wrong.key\ncp wrong.key /var/lib/gossamer/mesh.key")
-    with pytest.raises(StepFailed, match=r"until gossamer ready.*: 124:"):
+    with pytest.raises(StepFailed, match=r"gossamer ready --wait.*: 1:"):
         first.run(*blocks("operations.md", "Upgrade"))
 
 
@@ -347,7 +347,7 @@ def test_the_drill(lab, tmp_path, record_property):
         for machine in machines:
             machine.run(step)
     for machine in machines:
-        machine.run("timeout 60 sh -c 'until gossamer ready; do sleep 1; done'")
+        machine.run("gossamer ready --wait 60s")
         assert values(machine) == {}
     machines[1].run("gossamer kv put mode newer --replicas 2")
     [merge] = blocks("operations.md", "Restore")

@@ -19,13 +19,14 @@ import trio
 
 from gossamer.cli.commands.run import user_error
 from gossamer.cli.common.client import PeerAt
-from gossamer.cli.common.failures import sentence
+from gossamer.cli.common.failures import NegativeAnswer, sentence
 from gossamer.peers import GossamerError
 from gossamer.peers.sdk.contrib.masters import Process
+from gossamer.peers.sdk.contrib.options import HelperOptions
 
 from ._needed_services import InstanceAddress, variables
 from ._process_tree import kill_orphan
-from ._server_address import Relocatable, follow_server
+from ._server_address import Relocatable, follow_server, wait_for_port
 from ._specs import CommandSpec
 
 if TYPE_CHECKING:
@@ -102,11 +103,6 @@ class CommandHome(Relocatable, Protocol):
         """Environment variables for the command."""
         ...
 
-    @property
-    def command_address(self) -> str:
-        """The address at which the command receives the instance's calls."""
-        ...
-
     async def find(
         self, service: str, patience: float | None
     ) -> tuple[InstanceAddress, Sequence[InstanceAddress]]:
@@ -114,7 +110,11 @@ class CommandHome(Relocatable, Protocol):
         ...
 
     async def register(self) -> None:
-        """Register the command as `STARTING`."""
+        """Register the command as `STARTING`, or warn that it will start without its peer."""
+        ...
+
+    async def await_registration(self) -> None:
+        """Retry a registration that no peer has responded to."""
         ...
 
     async def mark_running(self) -> None:
@@ -171,20 +171,70 @@ async def _accompany(spec: CommandSpec, end: socket.socket) -> None:
             for service, prefix in spec.needs.items():
                 found |= variables(prefix, *await home.find(service, spec.wait))
             await channel.say(ready=True, variables=found)
-            async with trio.open_nursery() as nursery:
-                async for order in orders:
-                    if order == "begin":
-                        await home.mark_running()
-                        nursery.start_soon(follow_server, home, spec)
-                    elif order == "finish":
-                        await home.finish()
-                        await channel.say(finished=True)
-                    else:
-                        await home.drain()
-                        await channel.say(drained=True, address=home.command_address)
+            await _follow_orders(orders, channel, home, spec)
     except* (click.ClickException, GossamerError) as errors:
         error = _first(errors)
         await channel.say(error=sentence(error), code=error.exit_code)
+
+
+async def _follow_orders(
+    orders: AsyncIterator[str], channel: CompanionsEnd, home: CommandHome, spec: CommandSpec
+) -> None:
+    serving = trio.CancelScope()
+
+    async def serve() -> None:
+        with serving:
+            await keep_listed(home, spec)
+
+    # In a task, since the command may end meanwhile.
+    async def release(delay: float) -> None:
+        await linger(home, spec.service, delay)
+        await channel.say(drained=True, address=home.command_address)
+
+    async with trio.open_nursery() as nursery:
+        async for order in orders:
+            if order == "begin":
+                nursery.start_soon(serve)
+            elif order == "finish":
+                serving.cancel()
+                await home.finish()
+                await channel.say(finished=True)
+            else:
+                serving.cancel()
+                nursery.start_soon(release, await drain(home, spec))
+
+
+async def keep_listed(home: CommandHome, spec: CommandSpec) -> None:
+    """Let the instance get calls once its check passes, or without one, once its port is open."""
+    await home.await_registration()
+    async with trio.open_nursery() as nursery:
+        if spec.check:
+            await home.mark_running()
+        nursery.start_soon(follow_server, home, spec)
+        if not spec.check:
+            await wait_for_port(home, spec)
+            await home.mark_running()
+
+
+async def drain(home: CommandHome, spec: CommandSpec) -> float:
+    """Drain the instance; return the seconds for which callers may still use its address."""
+    has_callers = home.is_up and bool(spec.ports)
+    began = trio.current_time()
+    await home.drain()
+    elapsed = trio.current_time() - began
+    return HelperOptions(spec.grace).linger_after(elapsed, is_interrupt=False) if has_callers else 0
+
+
+async def linger(home: CommandHome, service: str, seconds: float) -> None:
+    """Wait, unless the service has no other instance: that would only prolong its outage."""
+    with trio.move_on_after(seconds):
+        try:
+            await home.find(service, None)
+        except NegativeAnswer:
+            return
+        except (click.ClickException, GossamerError):
+            pass  # for example, a token may allow only registrations
+        await trio.sleep_forever()
 
 
 def _first(error: BaseException) -> click.ClickException:

@@ -34,7 +34,7 @@ class CommandSpec:
     wait: float | None
     """Seconds to wait for these services; None does not wait."""
     grace: float
-    """Seconds to wait at the end until all peers have stopped listing the instance."""
+    """The most seconds to wait at the end until callers have stopped using the instance."""
     peer: PeerConfig | PeerAt
     """The settings of a new peer, or a running peer."""
     proxy: ProxySpec | None = None

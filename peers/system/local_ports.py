@@ -13,7 +13,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import ip_address
 
-from .socket_table import tcp_listeners
+from .socket_table import tcp_listeners, udp_listeners
 
 # In seconds. This host responds at once, unless a firewall drops the connection.
 _CONNECT_TIMEOUT = 0.25
@@ -52,6 +52,14 @@ class ListenerTable:
 def is_open(address: str, port: int) -> bool:
     """Return whether a port of this host is open, by a new snapshot of its listeners."""
     return ListenerTable().is_open(address, port)
+
+
+def takes_datagrams(address: str, port: int) -> bool:
+    """Return whether a UDP server has a port of this host; only Linux shows that."""
+    with suppress(OSError):
+        hosts = (host for host, bound_port in udp_listeners() if bound_port == port)
+        return any(host.is_unspecified or str(host) == address for host in hosts)
+    return False
 
 
 def is_local(address: str) -> bool:

@@ -16,6 +16,8 @@ _TABLES = "/proc/thread-self/net"
 # The states of <net/tcp_states.h>: LISTEN; and ESTABLISHED, SYN_RECV and CLOSE_WAIT.
 _TCP_LISTEN = b"0A"
 _TCP_CAN_SEND = (b"01", b"03", b"08")
+# Linux gives a UDP socket the state CLOSE until it is connected.
+_UNCONNECTED = b"07"
 # The flags of a Unix listener.
 _UNIX_LISTEN = b"00010000"
 
@@ -36,7 +38,7 @@ class TcpSocket(NamedTuple):
 
 def tcp_listeners() -> Iterator[TcpSocket]:
     """Yield all TCP listeners."""
-    for rows in _tcp_tables():
+    for rows in _tables("tcp"):
         # Linux lists listeners first, and there may be many connections.
         yield from map(_parse, takewhile(lambda row: row[3] == _TCP_LISTEN, rows))
 
@@ -44,10 +46,17 @@ def tcp_listeners() -> Iterator[TcpSocket]:
 def tcp_connections(ports: Collection[int]) -> Iterator[TcpSocket]:
     """Yield the connections with one of these local ports, including those that are closing."""
     suffixes = tuple(b":%04X" % port for port in ports)
-    for rows in _tcp_tables():
+    for rows in _tables("tcp"):
         for row in rows:
             if row[1].endswith(suffixes) and row[3] != _TCP_LISTEN:
                 yield _parse(row)
+
+
+def udp_listeners() -> Iterator[tuple[IPv4Address | IPv6Address, int]]:
+    """Yield the address and port of each UDP socket that takes datagrams from any sender."""
+    for rows in _tables("udp"):
+        for host, _, port in (row[1].partition(b":") for row in rows if row[3] == _UNCONNECTED):
+            yield _parse_address(host), int(port, 16)
 
 
 def unix_listeners() -> Iterator[int]:
@@ -71,10 +80,10 @@ def socket_inodes(pid: int) -> Iterator[int]:
                     yield int(inode.strip("[]"))
 
 
-def _tcp_tables() -> Iterator[Iterator[list[bytes]]]:
-    if Path(_TABLES, "tcp6").exists():  # a kernel may lack IPv6
-        yield _rows("tcp6")
-    yield _rows("tcp")
+def _tables(protocol: str) -> Iterator[Iterator[list[bytes]]]:
+    if Path(_TABLES, f"{protocol}6").exists():  # a kernel may lack IPv6
+        yield _rows(f"{protocol}6")
+    yield _rows(protocol)
 
 
 def _rows(table: str) -> Iterator[list[bytes]]:

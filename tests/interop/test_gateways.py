@@ -213,7 +213,7 @@ def test_the_guide_replaces_the_only_instance_without_a_failed_request(site):
         pytest.skip("needs nginx")
     section = manual_page("gateways.md").read_text().split("### Replace the only instance")[1]
     recipe = section.split("```")[1].removeprefix("sh\n")
-    start = recipe.partition("&")[0]
+    start = recipe.partition("&")[0].replace("v2", "v1")
     for address in (ONE, TWO):
         site.deregister(address)
         site.kill(address)

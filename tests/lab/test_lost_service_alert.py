@@ -35,7 +35,8 @@ def prometheus(lab, mesh, tmp_path):
 
 
 def run_db(host, *flags):
-    return host.start(*GOSSAMER, "exec", "db", "--port", "5432", *flags, "--", *COMMAND)
+    options = "--port", "5432", "--check-cmd", "true", *flags
+    return host.start(*GOSSAMER, "exec", "db", *options, "--", *COMMAND)
 
 
 def await_up(prometheus):

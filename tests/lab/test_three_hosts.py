@@ -79,8 +79,8 @@ def test_a_release_fails_no_call_and_calls_survive_a_dead_host(lab):
     loop.type(keep_calling)
     await_calls(loop, old, 1)
     with meanwhile({"calls succeed": lambda: first.call(every_listed_shop_responds)}):
-        for host, shell in shells.items():
-            assert "Error" not in shell.run(release.replace("10.0.0.8", host.address))
+        for shell in shells.values():
+            assert "Error" not in shell.run(release)
             user.follow(all_up)
         await_calls(loop, new, 3)
     assert "FAIL" not in results(loop)

@@ -119,7 +119,7 @@ def test_macos_waits_the_whole_time(start):
 )
 def test_a_killed_exec_ends_a_master_with_its_worker(start, handler, output):
     script = f"sleep 600 & trap '{handler}' TERM; echo $$ $!; wait"
-    process = start(free_port(), "--", "sh", "-c", script)
+    process = start(free_port(), "--check-cmd=true", "--", "sh", "-c", script)
     pids = [int(pid) for pid in process.stdout.readline().split()]
     assert [bool(Process.find(pid)) for pid in pids] == [True, True]
     process.kill()

@@ -151,8 +151,8 @@ def test_exec_registers_every_field(peer):
     values = values_without(*NOT_DECLARED) | {"address": "127.0.0.2"}  # needs no DNS
     flags = {option.name: option.opts[0] for option in exec_command.params}
     options = [f"{flags[name]}={text}" for name in values for text in option_values(values[name])]
-    http = peer.info().http_address
-    with spawn("exec", "orders", "--http", http, *options, "--", "sleep", "600") as process:
+    options += ["--http", peer.info().http_address, "--check-cmd", "true"]
+    with spawn("exec", "orders", *options, "--", "sleep", "600") as process:
         try:
             [instance] = peer.wait_for("orders", timeout=60)
         finally:

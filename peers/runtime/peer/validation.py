@@ -56,14 +56,17 @@ class _Checks:
         return None
 
 
-async def file_errors(config: PeerConfig, threads: FileThreads | None = None) -> list[ConfigError]:
+async def file_errors(
+    config: PeerConfig, threads: FileThreads | None = None, *, in_memory: bool = False
+) -> list[ConfigError]:
     """Return what is wrong with the settings and their files, apart from service files.
 
-    A running peer passes its `threads`.
+    A running peer passes its `threads`, and whether its network is `in_memory`, and needs no key.
     """
     checks = _Checks(config, threads)
     await checks.run(check_fronts)
-    await checks.run(check_gossip_exposure)
+    if not in_memory:
+        await checks.run(check_gossip_exposure)
     ring = await checks.run(_read_mesh_keys, config.key_file)
     if config.bridge is not None:
         from ._bridge_port import read_bridge_keys

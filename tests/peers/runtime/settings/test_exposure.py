@@ -2,6 +2,7 @@
 
 import pytest
 from real.command_line import gossamer
+from virtual.whole_peers import open_town
 
 from gossamer.peers import ConfigError, PeerConfig, open_peer
 from gossamer.peers.runtime.settings import check_api_exposure, check_gossip_exposure
@@ -98,3 +99,9 @@ def test_validate_gives_the_error_of_the_start(variables, remedy, tmp_path):
     assert (refused.code, remedy in refused.err) == (2, True), refused.err
     trusting = {**variables, "GOSSAMER_TRUST_NETWORK": "gossip,api"}
     assert gossamer("validate", str(file), **trusting).code == 0
+
+
+async def test_a_peer_of_a_test_mesh_needs_no_key_at_a_reload(autojump_clock):
+    async with open_town() as town:
+        peer = await town.start(2)
+        assert (await peer._fronts.settings.reload())["refused"] == []

@@ -355,8 +355,8 @@ def test_equal_halves_ask_for_no_confirmations():
     peers = mesh.settle(6)
     quorum = peers[0].gossip.inside.membership.quorum
     asked_with = []
-    quorum.awaited = lambda: asked_with.append(quorum.votes()) or []
+    quorum.awaited = lambda: asked_with.append(quorum.votes()[:2]) or []
     mesh.cut(peers[:3], peers[3:])
     mesh.run_for(60)
-    assert quorum.votes() == (3, 6)
+    assert quorum.votes()[:2] == (3, 6)
     assert (3, 6) not in asked_with

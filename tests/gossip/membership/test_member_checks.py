@@ -234,7 +234,11 @@ def test_a_minority_forgets_its_dead_voters_only_once_no_partition_is_suspected(
     assert peer.events() == [MemberForgotten("confirmed")]
     peer.signals.joined(NOW)
     tombstones.reap(NOW + 30)
-    assert (len(peer.table), quorum.votes(), peer.context.clock.offset_of("a")) == (0, (1, 1), None)
+    assert (len(peer.table), quorum.votes()[:2], peer.context.clock.offset_of("a")) == (
+        0,
+        (1, 1),
+        None,
+    )
     for seconds, epoch in [(129, EPOCH), (131, 7)]:
         tombstones.reap(NOW + seconds)
         assert tombstones.last_epoch("a") == epoch

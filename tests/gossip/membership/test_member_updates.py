@@ -300,7 +300,7 @@ def test_an_unverified_member_that_fails_a_probe_is_dropped_without_a_trace():
     peer.membership.accuse("x", peer.now)
     assert (peer.status("x"), peer.reported(), peer.rumors()) == (None, ["Forgotten"], [])
     assert (peer.is_probed("x"), peer.membership.suspicions.names) == (False, [])
-    assert (peer.membership.quorum.votes(), peer.context.clock.offset_of("x")) == ((4, 4), None)
+    assert (peer.membership.quorum.votes()[:2], peer.context.clock.offset_of("x")) == ((4, 4), None)
     assert peer.hear("y") is DECLINED
     peer.absent_owners["x"] = EPOCH
     assert peer.hear("x", channel="met") is CHANGED
@@ -353,7 +353,7 @@ def test_an_accused_member_is_warned_but_a_suspect_only_with_the_setting():
 
 def test_an_outdated_update_about_a_forgotten_member_is_answered_with_its_leave():
     for end, told, epoch in product((DEAD, LEFT), Status, (EPOCH - 1, EPOCH, EPOCH + 1)):
-        peer = Members("a", dead_for=60.0)
+        peer = Members("ab", dead_for=60.0)
         peer.hear("a", end)
         peer.reap(60)
         update = about("a", told, epoch=epoch, definite=told is DEAD)

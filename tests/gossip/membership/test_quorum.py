@@ -1,11 +1,14 @@
 """Which members vote, and when a death stops counting."""
 
+from random import Random
+
 import pytest
 from virtual.cores import EPOCH, NOW, about, address_of
 from virtual.stage import Stage, drain
 
 from gossamer.gossip import Status
 from gossamer.gossip.membership import Quorum
+from gossamer.gossip.state import OWN_TAIL, MemberFlags, write_tail
 
 ALIVE, SUSPECT, DEAD, LEFT = Status
 
@@ -15,6 +18,7 @@ class Voters(Stage):
 
     def __init__(self, names="abcd", *, has_joined=True):
         super().__init__()
+        self.me.say(born=EPOCH - 1)  # it wins a tie
         self.quorum = Quorum(self.context)
         self.changes = []
         self.quorum.changed.listen(self.changes.append)
@@ -31,8 +35,9 @@ class Voters(Stage):
 
     def drop(self, name):
         self.now += 1
+        row = self.table.rows[name]
         self.table.remove(name)
-        self.quorum.drop(name, self.now)
+        self.quorum.drop(row, self.now)
 
     def confirm(self, names, digest=None):
         for name in names:
@@ -45,7 +50,11 @@ class Voters(Stage):
 
     @property
     def votes(self):
-        return self.quorum.votes()
+        return self.quorum.votes()[:2]
+
+    @property
+    def has_quorum(self):
+        return self.quorum.votes().has_quorum
 
     @property
     def learners(self):
@@ -75,7 +84,7 @@ def test_suspects_and_the_dead_vote_but_are_not_heard():
         ("c", ALIVE, (2, 2), True),
     ]:
         peer.set(name, status)
-        assert (peer.votes, peer.votes.has_quorum) == (votes, has_quorum)
+        assert (peer.votes, peer.has_quorum) == (votes, has_quorum)
         assert peer.quorum.is_voter(name) == (status is not LEFT)
     assert peer.quorum.is_voter("me")
     assert not peer.quorum.is_voter("stranger")
@@ -332,3 +341,121 @@ def test_dead_voters_stay_listed_only_in_a_minority_that_may_be_cut_off():
         peer.set(dead, DEAD)
         peer.quorum.is_partition_suspected |= is_partition_suspected
         assert peer.quorum.keeps_dead_voters == keeps
+
+
+def _tail(**items):
+    return write_tail(OWN_TAIL, **items)
+
+
+_OLDER = _tail(born=EPOCH - 2)
+
+
+@pytest.mark.parametrize(
+    ("tail", "has_disk", "decides"),
+    [
+        (OWN_TAIL, False, True),
+        (_OLDER, False, False),
+        (_OLDER, True, True),
+        (_tail(marks=MemberFlags.HAS_DISK), False, False),
+        (_tail(marks=MemberFlags.HAS_DISK), True, True),
+    ],
+)
+def test_of_two_halves_the_oldest_voter_with_a_disk_decides(tail, has_disk, decides):
+    peer = Voters("ab")
+    peer.me.say(marks=MemberFlags.HAS_DISK * has_disk)
+    peer.set("c", ALIVE, tail=tail)
+    for status in (SUSPECT, DEAD):
+        peer.set("bc", status)
+        assert (peer.votes, peer.has_quorum) == ((2, 4), decides)
+    assert peer.quorum.is_outvoted_since(peer.now + 1) != decides
+    assert not peer.quorum.is_outvoted_since(peer.now)
+    peer.set("x", ALIVE, tail=_tail(born=1))
+    assert (peer.quorum.is_voter("x"), peer.has_quorum) == (decides, decides)
+
+
+def test_the_younger_half_decides_once_all_others_have_died_on_evidence():
+    peer = Voters("a")
+    peer.set("bc", ALIVE, tail=_OLDER)
+    peer.set("bc", DEAD)
+    for name, decides in [("b", False), ("c", True)]:
+        peer.set(name, DEAD, definite=True)
+        assert peer.has_quorum == decides
+
+
+def test_the_younger_of_two_peers_promotes_nobody_while_its_probes_fail():
+    peer = Voters("")
+    peer.set("a", ALIVE, tail=_OLDER)
+    peer.context.answers.is_loss = True
+    peer.set("x", ALIVE)
+    assert peer.learners == "x"
+
+
+def test_the_losing_half_keeps_the_dead_voters_after_the_end_of_loss():
+    peer = Voters("")
+    peer.set("a", DEAD, tail=_OLDER)
+    for is_suspected in (True, False):
+        peer.quorum.suspect_partition(is_suspected)
+        assert peer.quorum.keeps_dead_voters
+
+
+def test_a_web_server_has_one_vote_until_its_last_peer_is_gone():
+    peer = Voters("ab")
+    peer.set("wxyz", ALIVE, tail=_tail(server=7))
+    peer.drop("w")
+    peer.set("x", DEAD)
+    peer.set("y", SUSPECT)
+    assert peer.votes == (4, 4)
+    peer.set("yz", DEAD)
+    assert (peer.votes, peer.quorum.is_outvoted_since(peer.now + 1)) == ((3, 4), False)
+    peer.confirm("ab")
+    assert peer.votes == (3, 3)
+
+
+def test_the_peers_of_a_web_server_confirm_a_death_only_once():
+    peer = Voters("abc")
+    peer.set("xyz", ALIVE, tail=_tail(server=7))
+    peer.set("c", DEAD)
+    peer.confirm("xyz")
+    assert peer.votes == (4, 5)
+    peer.confirm("a")
+    assert peer.votes == (4, 4)
+
+
+def test_a_web_server_keeps_its_vote_when_it_replaces_its_workers_in_a_minority():
+    peer = _minority()
+    peer.set("a", ALIVE, tail=_tail(server=7))
+    peer.set("x", ALIVE, tail=_tail(server=7))
+    peer.set("a", LEFT)
+    assert (peer.votes, peer.learners) == ((2, 5), "")
+
+
+def test_one_new_web_server_replaces_one_on_its_host():
+    for servers, may_vote in [((8, 8), False), ((8, 9), True)]:
+        peer = Voters("")
+        for port, (name, server) in enumerate(zip("abc", (6, 6, 7), strict=True), 1):
+            peer.set(name, DEAD, address=("10.1.1.1", port), tail=_tail(server=server))
+        for port, (name, server) in enumerate(zip("xy", servers, strict=True), 1):
+            peer.set(name, ALIVE, address=("10.1.1.1", port), tail=_tail(server=server))
+        assert peer.quorum.is_voter("x") == may_vote
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_the_running_counts_equal_a_recount(seed):
+    rng, peer = Random(seed), Voters("")
+    peer.me.say(server=seed % 2)
+    for epoch in range(EPOCH, EPOCH + 150):
+        name = rng.choice("abcdefg")
+        if rng.random() < 0.15:
+            peer.adopt(rng.choice([name, "me"]), rng.choice([ALIVE, DEAD]), epoch=epoch)
+        elif rng.random() < 0.2:
+            peer.confirm(row.name for row in peer.table if row.status is ALIVE)
+        else:
+            peer.set(name, rng.choice([ALIVE, *Status]), epoch=epoch, tail=_tail(server=epoch % 4))
+        voters = [
+            (row.about.server or row.name, row.status)
+            for row in peer.table
+            if peer.quorum.is_voter(row.name)
+        ]
+        voters += [(peer.me.server or "me", ALIVE)] * peer.quorum.is_voter("me")
+        heard = {seat for seat, status in voters if status is ALIVE}
+        assert peer.votes == (len(heard), len(dict(voters)))

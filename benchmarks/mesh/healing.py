@@ -1,4 +1,4 @@
-"""Compare the recovery from a partition, and its bytes, with those of 0.14.0; it takes minutes.
+"""Compare the recovery from a partition, and its bytes, with the last release; it takes minutes.
 
 That release lacks the fast anti-entropy. Recovery should be no slower, and send at most a fifth
 more. Where the link is the limit, both are equally fast, and the seeds decide which is ahead.
@@ -34,7 +34,7 @@ def main() -> None:
     parser = argument_parser(__doc__)
     parser.add_argument("--only", nargs="+", choices=CONDITIONS, default=CONDITIONS)
     names = parser.parse_args().only
-    say("| conditions | recovery | sent by a peer | 0.14.0: recovery | sent by a peer |")
+    say("| conditions | recovery | sent by a peer | last release: recovery | sent by a peer |")
     say("|---|---|---|---|---|")
     for name in names:
         conditions = CONDITIONS[name]

@@ -10,7 +10,7 @@ import click
 from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.completion import suggest_every_member, suggest_keys, suggest_services
-from gossamer.cli.common.failures import UserError, harmless
+from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.options import namespace_option, not_empty, peer_options
 from gossamer.cli.common.output import moment, note, print_json, terminal, wrapped
 from gossamer.cli.common.suggestions import render
@@ -96,7 +96,7 @@ def events(
         "since": since,
         "last": last if last is not None or since else 100,
     }
-    if peer.namespace and service is None and _takes_namespace(client):
+    if peer.namespace and service is None:
         query["namespace"] = peer.namespace
     if isinstance(seconds := read_duration(since), int | float):
         query |= _start_of_last(seconds, client, query)
@@ -126,15 +126,6 @@ def _start_of_last(seconds: float, client: PeerClient, query: Json) -> Json:
         if datetime.fromisoformat(event["at"]).timestamp() < start:
             return {"since": event["id"]}
     return everything
-
-
-def _takes_namespace(client: PeerClient) -> bool:
-    """Whether the peer can leave out other namespaces; 0.1.0 shows all, and refuses to."""
-    try:
-        client.ask(routes.events(namespace="*", last=0))
-    except UserError:
-        return False
-    return True
 
 
 def event_text(event: Json) -> str:

@@ -21,7 +21,7 @@ def note_shared_addresses(client: PeerClient, registered: Sequence[Json]) -> Non
     """Name the services, other than the registered ones, that are listed at their addresses."""
     services = {instance.get("service") for instance in registered}
     addresses = dict.fromkeys(_address(instance) for instance in registered if instance.get("port"))
-    # The token may not allow reading, and peers before 0.16.0 refuse the parameter.
+    # The token may not allow reading.
     with suppress(click.ClickException):
         for address in list(addresses)[:_MAX_CHECKED]:
             page = client.ask(routes.INSTANCES.with_query(address=address, namespace="*"))

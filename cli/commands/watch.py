@@ -230,7 +230,7 @@ class Causes:
         try:
             found = self._client.ask(self._events.with_query(**place))
         except (UserError, NegativeAnswer):
-            return  # a peer of an earlier version has no history
+            return  # the token may not allow reading the history
         self._since = found["since"]
         self._known = {(each["service"], each["instance"]): each for each in found["events"]}
 

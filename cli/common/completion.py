@@ -95,9 +95,7 @@ def suggest_instances(ctx: click.Context, _param: click.Parameter, incomplete: s
     service = ctx.params.get("service")
     if not service:
         return []
-    # Earlier versions refuse `portless`.
-    answers = (_ask(ctx, routes.lookup(service, all=True, portless=each)) for each in (True, False))
-    found = next(filter(None, answers), {}).get("instances", [])
+    found = _ask(ctx, routes.lookup(service, all=True, portless=True)).get("instances", [])
     return plain_names([instance.get("id") for instance in found], incomplete)
 
 

@@ -62,7 +62,7 @@ def _abridged(services: list[str]) -> str:
 
 
 def read_overview(client: PeerClient) -> Overview:
-    """Ask the peer; the result is empty if it is too old, refuses the token, or is gone."""
+    """Ask the peer; the result is empty if it refuses the token, or is gone."""
     try:
         response = client.ask(routes.OVERVIEW)
     except ClickException:

@@ -4,8 +4,8 @@ The caller's Envoy repeats even a POST for the value `unreached`. Programs such 
 the headers of answers that they got, so the mark must hold for one hop only:
 
 - A sidecar removes it from the answers of its program, and from those that its program gets.
-- Sidecars before 0.7.0 do neither. So a caller also spoils the mark of an answer that came from a
-  program, which it knows by the time that Envoy adds to such answers, and not to its own.
+- A program without a sidecar can pass it on. So a caller also spoils the mark of an answer that
+  has the time which a sidecar adds to its program's answers, and not to its own.
 """
 
 from __future__ import annotations

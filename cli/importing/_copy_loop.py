@@ -17,7 +17,7 @@ from __future__ import annotations
 import random
 import time
 from collections import defaultdict
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -147,7 +147,6 @@ class ImportFollower:
         self._written: dict[Key, tuple[ForeignEntry, str]] = {}
         self._peer_is_away = False
         self._epoch: object = None
-        self._fields: Collection[str] = ()
 
     async def copy(self) -> None:
         """Copy everything once; raises `RegistryUnavailable` and `NoPeer`."""
@@ -230,7 +229,6 @@ class ImportFollower:
             self.copies.ahead = self._registry.ahead
             if self.copies.has_times:
                 self.copies.note_ends(await self._read_ends())
-            self._fields = await self._read_fields()
             self._epoch = epoch
         self.copies.life = self._registry.life
         changes, now = self._listing.take_changes(), trio.current_time()
@@ -333,13 +331,6 @@ class ImportFollower:
             and self._client.full_name(split_name(each["service"])[1]) == each["service"]
         ]
 
-    async def _read_fields(self) -> Collection[str]:
-        """Return the fields of a registration that the peer accepts; old versions have fewer."""
-        described = await self._ask(routes.OPENAPI)
-        register = described["paths"]["/v1/services/{service}/instances/{id}"]["put"]
-        schema = register["requestBody"]["content"]["application/json"]["schema"]
-        return frozenset(schema["properties"])
-
     async def _keep(
         self,
         entry: ForeignEntry,
@@ -387,8 +378,7 @@ class ImportFollower:
         try:
             registration, override = self._registry.read(entry)
             # This changes nothing if the copy is up to date.
-            said = _translate(registration)
-            body = {name: value for name, value in said.items() if name in self._fields}
+            body = _translate(registration)
             copy = await self._ask(routes.register(*self._names(entry)), body, **_as_seen(shown))
             await self._override(entry, override, copy.get("override"))
         except (HttpError, GossamerError, UserError, NegativeAnswer) as error:

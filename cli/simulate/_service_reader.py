@@ -58,7 +58,7 @@ class ServiceReader:
         """Return the services that local callers can reach."""
         try:
             names = self._names(routes.services("*"))
-        except UserError:  # a release without namespaces
+        except UserError:  # the token may not read all namespaces
             names = self._names(routes.services())
         if self._failover:
             remote = self._names(routes.services("*", region="*"))

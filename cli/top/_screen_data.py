@@ -107,7 +107,7 @@ class MeshView:
             members = _in_order(client.ask(routes.MEMBERS)["members"], "name")
             listed = client.ask(routes.services())
             services = _in_order(listed["services"], "name")
-            unverified = listed.get("unverified", {})  # earlier versions do not send it
+            unverified = listed.get("unverified", {})
             failing = listed.get("failing", {})
             self.overview = read_overview(client) if _needs_overview(members) else Overview()
         else:
@@ -135,7 +135,7 @@ class MeshView:
             self.rates = {
                 name: max(0, sum(counters[key] - before.get(key, 0) for key in keys)) / passed
                 for name, keys in RATES.items()
-                if all(key in counters for key in keys)  # older peers do not count operations
+                if all(key in counters for key in keys)
             }
         self._counters = now, counters
 

@@ -17,10 +17,7 @@ The words are those of `Facts` and its types. A test compares `decide` with this
     OPEN/HELLO  held_back                                                      WAIT_FOR_LOOKUP
 
     OPEN        SPLIT, not remembered, not joining                             REFUSE
-    OPEN        PROVISIONAL/MEMBER, NO_MESH/SAME/careful/not intended          ADMIT
-    OPEN        PROVISIONAL/MEMBER, OTHER_LIFE/THIS_LIFE/FITS                  ADMIT
-    OPEN        PROVISIONAL/MEMBER, UNVISITED                                  VISIT_FOR_SELF
-    OPEN        PROVISIONAL/MEMBER                                             REFUSE
+    OPEN        PROVISIONAL/MEMBER                                             ADMIT
     OPEN        NO_OTHERS                                                      ADMIT
     OPEN        NEW, UNANSWERED, NO_MESH                                       WAIT_FOR_LOOKUP
     OPEN        MOVED, NO_MESH/fresh                                           WAIT
@@ -93,7 +90,7 @@ class Standing(Enum):
 class TheirMesh(Enum):
     """The mesh of the other peer, by the ids in its greeting."""
 
-    NO_GREETING = "it sent no greeting"
+    NO_GREETING = "it sent no greeting, as for a question or an inquiry about a name"
     NO_MESH = "it has no mesh id yet"
     SAME = "the two have a common id, or this peer has none"
     OTHER = "the two have no common id"
@@ -163,7 +160,6 @@ class Facts:
     """Whether the other peer, by name and address, was in the mesh that this one remembers."""
     # What the other peer says in its greeting; `Meeting` explains these flags.
     intended: bool
-    careful: bool
     joining: bool
     fresh: bool
     remembered: bool
@@ -181,7 +177,6 @@ class Admission(Enum):
     SEED_IN_OTHER_MESH = "try again soon; this peer may first drop the mesh that it remembers"
     SEED_WITHOUT_MESH = "try again soon; the seed may still join the remembered mesh, or another"
     VISIT_FOR_SEED = "try again soon; a visit shows whether a seed is a member of that mesh"
-    VISIT_FOR_SELF = "try again soon; a visit shows whether that mesh lists an earlier life"
     REFUSE = "refuse"
     STAY_SPLIT = "refuse, and ignore a seed at that address for a while"
     KEEP_APART = "refuse, report the other mesh, and do not contact that address for a while"
@@ -205,7 +200,7 @@ def decide(facts: Facts) -> Admission:
                 # With a HELLO, it would list this peer as a member, and pass that on.
                 # One that merely remembers its mesh may have been started to join this one.
                 return Admission.REFUSE
-            return _open_as_member(facts) if facts.standing in _IN_MESH else _open_alone(facts)
+            return Admission.ADMIT if facts.standing in _IN_MESH else _open_alone(facts)
         case Step.HELLO:
             return _compare_memory(facts) or _exchange_state(facts)
         case Step.ASK:
@@ -214,18 +209,6 @@ def decide(facts: Facts) -> Admission:
             # Another mesh may use the name for another peer; in this mesh, it is this peer's.
             is_foreign = facts.standing in _IN_MESH and facts.theirs in _STRANGE
             return Admission.KEEP_APART if is_foreign else Admission.ADMIT
-
-
-def _open_as_member(facts: Facts) -> Admission:
-    """Refuse a mesh that only looks for an earlier life of this peer.
-
-    Peers of earlier versions mark every meeting at a seed's address as intended, even if its host
-    has moved to another mesh since.
-    """
-    is_doubtful = facts.theirs in _STRANGE and facts.intended and not facts.careful
-    if not is_doubtful or facts.listed is not Listed.UNLISTED or facts.visit is Visit.FITS:
-        return Admission.ADMIT
-    return Admission.VISIT_FOR_SELF if facts.visit is Visit.UNVISITED else Admission.REFUSE
 
 
 def _open_alone(facts: Facts) -> Admission:

@@ -4,11 +4,10 @@ The decision (_decision.py) asks for a visit if it cannot tell from a greeting w
 in. That mesh has to ask again, and then the result of the visit is one of the facts.
 
 The visitor sends an update about itself that no peer accepts: its incarnation is too high for a
-life that is new to the others. So peers of all versions answer its request, and their mesh does not
-change.
+life that is new to the others. So they answer its request, and their mesh does not change.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence, Set as AbstractSet
 from dataclasses import replace
 
 from gossamer.gossip.context import Component, Context, Exchange
@@ -34,8 +33,8 @@ from ._seeds import Seeds
 _UPDATE_SIZE = 1400
 _JOIN = 0  # the purpose `join` on the wire: the other side then lists its members
 
-Report = Callable[[Mapping[Address, int] | None, float], None]
-"""Called with the nonce of each present or past member, by address; None after a failure."""
+Report = Callable[[AbstractSet[Address] | None, float], None]
+"""Called with the addresses of all present and past members; None after a failure."""
 
 
 class SeedCheck(Exchange):
@@ -45,7 +44,7 @@ class SeedCheck(Exchange):
         super().__init__(context.endpoint, address, "fetch", now + context.config.stream_timeout)
         self._context = context
         self._report = report
-        self._found: dict[Address, int] = {}
+        self._found = set[Address]()
         self._brought = 0
         me = replace(context.me.update(), incarnation=INCARNATION_JUMP + 1)
         clock = context.clock
@@ -56,13 +55,14 @@ class SeedCheck(Exchange):
         match frame:
             case Hello(me):
                 self._to_epoch = decode_member_update(me).epoch
+                self._has_greeted = True  # a long list of members comes compressed
                 self._put(Ask(_JOIN, self._context.digest.value, [], [], None))
             case Members(updates):
                 self._brought += max(1, len(updates))
                 if self._brought > self._context.config.exchange_items:
                     raise Refused("items")
                 found = [decode_member_update(blob(each, _UPDATE_SIZE)) for each in updates]
-                self._found.update((each.address, each.nonce) for each in found)
+                self._found.update(each.address for each in found)
             case Done():
                 self._finish(now)
             case Denied() if self._to_epoch:
@@ -77,8 +77,6 @@ class SeedCheck(Exchange):
 # In seconds. How long the result of a visit is used.
 _HOLDS_FOR = 60.0
 _VERDICTS_LIMIT = 64
-
-_Question = Callable[[Mapping[Address, int], Address, float], bool]
 
 
 class MeshVisits(Component):
@@ -104,31 +102,17 @@ class MeshVisits(Component):
 
     def look_for_seed(self, mesh_id: int, address: Address, now: float) -> None:
         """Visit a mesh; it fits if one of this peer's seeds is a member, living or dead."""
-        self._visit(mesh_id, address, self._has_seed, now)
-
-    def look_for_earlier_life(self, mesh_id: int, address: Address, now: float) -> None:
-        """Visit a mesh; it fits if no earlier life of this peer was a member."""
-        self._visit(mesh_id, address, self._is_unknown, now)
-
-    def _has_seed(self, members: Mapping[Address, int], address: Address, now: float) -> bool:
-        """Whether a seed is a member; if so, this peer joins that mesh."""
-        found = any(each in members for each in self._seeds.others)
-        if found and self._mesh_ids.alone:
-            self.accepted(address, now)
-        return found
-
-    def _is_unknown(self, members: Mapping[Address, int], _address: Address, _now: float) -> bool:
-        """Whether no earlier life of this peer was a member."""
-        return members.get(self._me.address, self._me.nonce) == self._me.nonce
-
-    def _visit(self, mesh_id: int, address: Address, fits: _Question, now: float) -> None:
         if self._is_visiting:
             return
         self._is_visiting = True
 
-        def report(members: Mapping[Address, int] | None, when: float) -> None:
+        def report(members: AbstractSet[Address] | None, when: float) -> None:
             self._is_visiting = False
-            if members is not None:
-                self._verdicts.keep(mesh_id, (fits(members, address, when), when + _HOLDS_FOR))
+            if members is None:
+                return
+            fits = not members.isdisjoint(self._seeds.others)
+            if fits and self._mesh_ids.alone:
+                self.accepted(address, when)
+            self._verdicts.keep(mesh_id, (fits, when + _HOLDS_FOR))
 
         self._context.calls.append(SeedCheck(self._context, address, report, now))

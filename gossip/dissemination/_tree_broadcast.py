@@ -19,7 +19,7 @@ An occasional change of records in a small mesh needs neither tree nor rounds (_
 
 In a mesh with zones, all of this stays inside the zone for the changes of records, and gateways
 carry them to the other zones (_gateways.py).
-This needs `Capability.ZONE_TREE` at all members, and `MemberFlags.PATH_FAULT` at none.
+This needs that no member has `MemberFlags.PATH_FAULT`.
 Updates about members ignore zones: they are rare, and a refutation must take every path.
 
 Example: docs/explanation/rules-by-example.md#a-registration-spreads

@@ -1,4 +1,4 @@
-"""Deltas of several pieces, between peers with the capability `LONG_DELTAS`.
+"""Deltas of several pieces.
 
 A delta from a log lacks the replaced values, so it takes effect as a whole, with its last piece.
 Its pieces are ordinary deltas; all but the last name the version at which the whole one ends.

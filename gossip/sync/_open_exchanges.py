@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from gossamer.gossip.context import REFUSAL, Component, Context, Purpose
 from gossamer.gossip.envelope import OWN_HOST_CAUSE, ForeignCluster, ForeignKey, describe_key
 from gossamer.gossip.messages import Denial, Denied
-from gossamer.gossip.state import Address, Member, format_address
+from gossamer.gossip.state import OLDEST_RELEASE, Address, Member, format_address
 from gossamer.gossip.util import BoundedMap, FairSlots, Signal, Speaker, compose, the_setting
 
 from ._first_copy import Share
@@ -227,6 +227,8 @@ def explain(exchange: SyncExchange, reason: str, me: Speaker = Speaker.PEER) -> 
     """Return why an exchange failed, as the end of a sentence about the other peer."""
     refusal = exchange.refusal
     refused = exchange.refused
+    if exchange.is_outdated:
+        return f"runs a release before {OLDEST_RELEASE}"
     if isinstance(refused, ForeignKey):
         return describe_key(refused.key_id, me, held=refused.held)
     if isinstance(refused, ForeignCluster) and refused.is_bridge:
@@ -249,4 +251,6 @@ def explain(exchange: SyncExchange, reason: str, me: Speaker = Speaker.PEER) -> 
         return f"cannot be in one mesh with {me}: only one of the two has a loopback address"
     if refusal.denial == Denial.MESH:
         return f"belongs to another mesh, which stays separate from {me}'s"
+    if refusal.denial == Denial.RELEASE:
+        return f"runs a later release that does not admit {me}: upgrade release by release"
     return f"does not admit {me}"

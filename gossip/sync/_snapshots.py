@@ -1,6 +1,6 @@
 """Snapshots of several pieces: how they are assembled, and resumed after a stream broke.
 
-Between peers with the capability `TRANSFERS`, the records of such a snapshot travel in the order of
+The records of such a snapshot travel in the order of
 their keys. So the last key says what a receiver has, and any member can send the rest.
 
 The receiver keeps an unfinished snapshot for a while, and offers it in its next exchanges (RESUME).

@@ -13,7 +13,7 @@ datagrams on queries, since probes need it too.
 A process counts its queries upwards. A member remembers the latest ones with their replies, and of
 each asker the highest number that it has forgotten. So a handler runs at most once for a query,
 however late a copy arrives.
-Only members with `Capability.QUERIES` know the messages. Load this module on first use.
+Load this module on first use.
 """
 
 from collections import Counter, deque

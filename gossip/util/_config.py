@@ -127,8 +127,8 @@ class GossipConfig:
     stream_timeout: float = 10.0
     """Idle timeout of a sync."""
     stream_rate: int = 256 * 1024
-    """Assumed bytes per second. A sync holds its slot, or waits for a peer that reports no
-    progress, for `stream_timeout` plus the transfer time."""
+    """Assumed bytes per second. A sync holds its slot for `stream_timeout` plus the transfer
+    time."""
     stream_extension: float = 180.0
     """Limit for that transfer time."""
     inbound_exchanges: int = 3

@@ -59,7 +59,6 @@ def lookup(
     nearest: bool = False,
     region: str | None = None,
 ) -> RequestLine:
-    """Peers before 0.6.0 refuse `portless`; those before 0.10.0 refuse `region`, in every route."""
     query: dict[str, object] = {f"meta.{key}": value for key, value in metadata.items()}
     query |= {"tag": tags, "zone": zone, "near": near, "namespace": namespace, "all": _flag(all)}
     query |= {"portless": _flag(portless), "nearest": _flag(nearest), "region": region}
@@ -250,7 +249,6 @@ MEMBERS = RequestLine("GET", "/v1/members")
 OVERVIEW = RequestLine("GET", "/v1/overview")
 REGIONS = RequestLine("GET", "/v1/regions")
 CONVERGENCE = RequestLine("GET", "/v1/convergence")
-OPENAPI = RequestLine("GET", "/v1/openapi.json")
 LIVE = RequestLine("GET", "/health/live")
 READY = RequestLine("GET", "/health/ready")
 METRICS = RequestLine("GET", "/metrics")

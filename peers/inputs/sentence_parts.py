@@ -2,16 +2,40 @@
 
 A peer sends the parts beside the text: as the field `parts` in a document, or packed, in the header
 of an error and to other peers. It omits them only if `guess_parts` would find nothing either.
+No other code searches a peer's sentence: a user's name in it can look like our own words.
 """
 
 import json
+import re
 from collections.abc import Callable, Iterable, Mapping
 from itertools import islice
 from typing import Any
 
-from .older_peers import guess_parts, may_have_advice
-
 Part = dict[str, str]
+
+# What a peer suggests for itself; it suggests `keys list` and `regions` for other peers too.
+_ADVICE = re.compile(
+    r"(the setting (?P<setting>\w+))|\b(?:run|see|use|when|with) '?(gossamer (?P<command>"
+    r"accept-loss|forget|info|join|keys add|keys remove|members|ready|snapshot restore))(?=[' ])"
+)
+
+
+def guess_parts(text: str) -> list[Part]:
+    """Split a sentence that came without its parts."""
+    parts = []
+    position = 0
+    # The search would double the cost of an event's document.
+    for match in _ADVICE.finditer(text) if "gossamer " in text or "setting " in text else ():
+        kind, group = ("setting", 1) if match["setting"] else ("command", 3)
+        parts.append({"text": text[position : match.start(group)]})
+        parts.append({"text": match[group], kind: match[kind]})
+        position = match.end()
+    return [*parts, {"text": text[position:]}]
+
+
+def _may_have_advice(event: Mapping[str, Any]) -> bool:
+    """Whether to guess the parts of an event; the others consist mostly of users' names."""
+    return event.get("level") != "info" and event.get("kind") not in ("instance", "member", "key")
 
 
 def read_parts(document: Mapping[str, Any], field: str = "text") -> list[Part]:
@@ -21,7 +45,7 @@ def read_parts(document: Mapping[str, Any], field: str = "text") -> list[Part]:
 
 def event_parts(event: Mapping[str, Any]) -> list[Part]:
     """Return the parts of an event's sentence."""
-    if "parts" in event or may_have_advice(event):
+    if "parts" in event or _may_have_advice(event):
         return read_parts(event)
     return [{"text": event["text"]}]
 

@@ -5,8 +5,7 @@ from collections.abc import Iterable, Sequence
 from typing import Annotated, NotRequired, TypedDict
 
 from gossamer.gossip import Reason, from_parts, has_parts, join_clauses, parts_of, with_parts
-from gossamer.peers.inputs.older_peers import guess_parts
-from gossamer.peers.inputs.sentence_parts import packed_parts
+from gossamer.peers.inputs.sentence_parts import guess_parts, packed_parts
 
 
 class PartsJson(TypedDict):

@@ -55,12 +55,9 @@ class QueryResult:
     no_reply: Mapping[str, str]
     """The rest of `silent`, with the faults that this peer knows, such as `suspect`; or ''."""
     not_asked: Mapping[str, str]
-    """The members that could not be asked, and why: `earlier release`, `dead` or `no member`."""
+    """The members that could not be asked, and why: `dead` or `no member`."""
     reasons: tuple[Reason, ...] = field(default=(), compare=False)
-    """Why the asking peer may not have known all members, such as `not-joined` or `alone`.
-
-    A peer before 0.19.0 gives none.
-    """
+    """Why the asking peer may not have known all members, such as `not-joined` or `alone`."""
 
     @property
     def degraded(self) -> bool:
@@ -79,7 +76,7 @@ class QueryResult:
         answers |= {name: b64decode(text) for name, text in shown["base64"].items()}
         silent, no_handler = tuple(shown["silent"]), tuple(shown["no_handler"])
         failed, no_reply, not_asked = shown["failed"], shown["no_reply"], shown["not_asked"]
-        reasons = read_reasons(shown) if shown.get("reasons") else ()  # older peers lack them
+        reasons = read_reasons(shown) if shown.get("reasons") else ()
         return cls(answers, silent, no_handler, failed, no_reply, not_asked, reasons)
 
     def to_json(self) -> QueryResultJson:

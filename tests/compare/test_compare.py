@@ -3,9 +3,14 @@
 import re
 import subprocess
 import sys
+from pkgutil import resolve_name
 
 import pytest
+from releases.versions import RELEASED
 from stories.stages import MeshStage
+
+from gossamer import __version__
+from gossamer.gossip import OLDEST_RELEASE
 
 from .players import ROOT, PlayFailed, open_players
 from .story_differences import StoryComparison, compare_stories
@@ -85,11 +90,9 @@ def test_a_checkout_does_not_differ_from_itself():
 @pytest.mark.processes
 @pytest.mark.outside_ci
 def test_each_player_runs_its_own_commit():
-    """In 0.18.0, heartbeats kept a lease whose checks were gone."""
-    rows = ["a, b, c form a mesh; c registers o1, TTL 60 s, checked", "c is killed; 5 s pass"]
-    with open_players("fc73d974", ROOT) as players:
-        results = players.call(facts_of, [*rows, "a gets a heartbeat"], 1)
-        assert [facts[-1].get("call") for facts in results] == [None, ["error: NotFound"]]
+    with open_players(RELEASED, ROOT) as players:
+        versions = players.call(resolve_name, "gossamer:__version__")
+        assert list(versions) == [OLDEST_RELEASE, __version__]
         with pytest.raises(PlayFailed, match="has no step 'a sings'"):
             players.call(facts_of, ["a sings"], 1)
         assert players.has_failed

@@ -12,7 +12,7 @@ from real.lab import open_network_lab
 from real.namespaces import needs_namespaces
 from real.needed import needs, outside_ci
 from real.processes import GOSSAMER, eventually, meanwhile, throughout
-from releases.versions import earlier_version
+from releases.versions import RELEASED, earlier_version
 from vendors.control_plane import control_plane_in, needs_control_plane
 from vendors.kubelet import kubelet_for
 
@@ -32,7 +32,6 @@ LIMIT = 400.0
 SETTLE = 15.0
 TOKEN = "5e" * 16
 REPLICAS = "gossamer-services"
-LAST_RELEASE = "7790b951"
 
 
 class Site:
@@ -225,23 +224,19 @@ def test_all_workloads_run_with_only_ipv6_and_with_tokens(open_site):
 
 def test_the_manifests_apply_over_those_of_the_last_release(open_site, tmp_path):
     """Old pods are replaced by new ones, which keep the Secret, the claims and their data."""
-    old = earlier_version(tmp_path / "old", LAST_RELEASE)
-    site = open_site(images={"gossamer:0.13.0": old})
+    old = earlier_version(tmp_path / "old")
+    site = open_site(images={"gossamer:0.21.0": old})
     site.kubelet.pending.add("orders")  # its objects are applied, but two more peers show nothing
     workloads = ("statefulset/gossamer", f"deployment/{REPLICAS}", "daemonset/gossamer-node")
     for path in MANIFESTS.iterdir():
-        show = ["git", "-C", MANIFESTS, "show", f"{LAST_RELEASE}:./{path.name}"]
+        show = ["git", "-C", MANIFESTS, "show", f"{RELEASED}:./{path.name}"]
         site.kubectl("apply", "--filename=-", told=subprocess.check_output(show, text=True))
     site.await_rollout(*workloads)
     assert site.kubelet.pods("gossamer")[0].gossamer("kv", "put", "kept", "yes").returncode == 0
     claims = site.kubectl("get", "pvc", "--output=jsonpath={.items[*].metadata.uid}")
 
-    # The old DaemonSet was a mesh of its own.
-    site.kubectl("apply", f"--filename={MANIFESTS}/daemonset.yaml")
-    site.await_rollout(*workloads)
     site.await_lookup(FIRST)
     with site.unchanged(FIRST):
-        site.kubectl("delete", "statefulset", "gossamer", "--cascade=orphan")
         site.kubectl("apply", f"--filename={MANIFESTS}")
         site.await_rollout(*workloads)
         throughout(site.lookup, SETTLE)

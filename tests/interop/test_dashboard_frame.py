@@ -116,8 +116,7 @@ def test_a_phone_has_the_views_in_a_menu(page: Page, site: str) -> None:
         ("keys?page=99", "KV store"),
     ],
 )
-def test_old_and_mistyped_addresses_open(page: Page, site: str, address: str, title: str) -> None:
-    """Bookmarks from before 0.8.0 keep working."""
+def test_typed_and_mistyped_addresses_open(page: Page, site: str, address: str, title: str) -> None:
     page.goto(f"{site}/#/{address}")
     expect(page).to_have_title(f"{title} · a · Gossamer")
     expect(page.locator("main h1")).to_be_visible()

@@ -154,14 +154,14 @@ def test_an_unknown_name_leads_to_similar_ones(page: Page, site: str) -> None:
 @only_all
 def test_an_old_member_with_a_faulty_path_is_explained(page: Page, site: str) -> None:
     """The filter finds its release, and its name stays text in the link."""
-    old = {"name": ODD, "version": "0.1.0", "release": None, "path": "udp blocked"}
+    old = {"name": ODD, "version": "0.20.0", "release": "0.20.0", "path": "udp blocked"}
     add_members(page, [old | {"path_way": "to"}])
     page.goto(f"{site}/members")
-    page.get_by_label("Release", exact=True).select_option("before 0.2.0")
+    page.get_by_label("Release", exact=True).select_option("0.20.0")
     expect(names(page)).to_have_text([ODD])
     names(page).click()
     expect(page.locator("main h1")).to_have_text(ODD)
-    expect(card(page, "Details")).to_contain_text("before 0.2.0, older than this peer's")
+    expect(card(page, "Details")).to_contain_text("0.20.0, older than this peer's")
     expect(card(page, "Paths")).to_contain_text("udp blocked, for packets to it")
     expect(card(page, "Paths")).to_contain_text("Open the gossip port")
     page.unroute_all(behavior="ignoreErrors")

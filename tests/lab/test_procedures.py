@@ -36,6 +36,7 @@ from samples.deployed import DEPLOY
 
 from gossamer import __version__
 from gossamer.client import Client
+from gossamer.gossip import OLDEST_RELEASE
 
 pytestmark = [*needs_namespaces(), pytest.mark.long, outside_ci]
 
@@ -326,7 +327,7 @@ def test_the_drill(lab, tmp_path, record_property):
         paths = (path for machine in machines for path in machine.root.glob("opt/*/lib/**/*.py"))
         return {path: (path.stat().st_ino, path.stat().st_mtime_ns) for path in paths}
 
-    earlier_version(tmp_path / "old", "7790b951")
+    earlier_version(tmp_path / "old")
     [commands] = blocks("deploy.md", "2. Start the peers")
     machines = deploy(lab, tmp_path / "old", OLD_INSTALLATION + commands.split("\n", 5)[5])
     ask, installed = secure(machines), old_files()
@@ -336,7 +337,7 @@ def test_the_drill(lab, tmp_path, record_property):
 
     with writes(machines, ask) as acknowledged:
         on_each_host("Upgrade", __version__)
-        on_each_host("Roll back", "0.13.0")
+        on_each_host("Roll back", OLDEST_RELEASE)
         on_each_host("Upgrade", __version__)
     record_property("writes", len(acknowledged))
     assert old_files() == installed != {}

@@ -28,5 +28,5 @@ def test_nor_in_a_mesh_that_needs_the_tree(seed):
 @pytest.mark.processes
 @pytest.mark.parametrize("older_share", [0.5, 0.8])
 @pytest.mark.parametrize("seed", sampled(range(20), in_ci=range(2)))
-def test_nor_does_a_new_peer_among_older_ones(seed, older_share):
+def test_nor_does_one_in_a_mesh_with_the_last_release(seed, older_share):
     check(seed, draw_activity(seed, sizes=(10,), older_share=older_share))

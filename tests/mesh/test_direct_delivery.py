@@ -1,12 +1,9 @@
 """In a small mesh, an occasional change takes one hop, and faults hardly delay it."""
 
-from importlib import import_module
 from random import Random
 
 import pytest
-from releases.versions import RELEASED, importable_version
 
-from gossamer.gossip.messages import DIRECT, decode_update, encode_delta
 from gossamer.simulations import DROP, ConstantLatency, Loss, Mesh, Rule
 
 HOP = 0.001
@@ -129,13 +126,3 @@ def test_one_repeat_is_nearly_always_enough_under_loss():
         late += bool(lacking(mesh, owner, f"k{number}"))
         mesh.run_for(0.3)
     assert late <= 2
-
-
-@pytest.mark.long
-@pytest.mark.processes
-def test_the_first_release_ignores_the_mark():
-    released = import_module(f"{importable_version(RELEASED)}.gossip.messages")
-    plain = "owner", 1, 0, [("k", b"v")]
-    marked = encode_delta(*plain, *DIRECT)
-    assert decode_update(marked).is_direct
-    assert released.decode_update(marked) == released.decode_update(encode_delta(*plain))

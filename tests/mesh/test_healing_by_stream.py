@@ -13,7 +13,6 @@ from gossamer.simulations import Mesh
 from gossamer.simulations.mesh import host_address
 
 pytestmark = pytest.mark.long
-OLDER = "76ba9c0c8"
 
 
 def hosts(peers):
@@ -43,7 +42,7 @@ def record_streams(mesh, source, purpose=None):
 @pytest.mark.parametrize("is_rejected", [False, True])
 @pytest.mark.parametrize("seed", trial_seeds(50, quick=3))
 def test_a_partition_heals_when_only_streams_return(seed, is_rejected, older_share):
-    rng, mesh = Random(seed), MixedMesh(seed, OLDER, older_share)
+    rng, mesh = Random(seed), MixedMesh(seed, older_share)
     peers = mesh.settle(rng.choice([2, 3, 6, 12]))
     count = rng.randint(1, len(peers) // 2)
     one, other = peers[:count], peers[count:]

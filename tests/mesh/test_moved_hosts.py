@@ -1,15 +1,9 @@
 """Hosts without a disk that move to another mesh, while their old mesh still looks for them."""
 
-from dataclasses import replace
-from typing import Any
-
 import pytest
-from real.needed import outside_ci
 from virtual.seeds import trial_seeds
 
 from gossamer.gossip import MeshesMerged, Status
-from gossamer.gossip.admission._seeds import _Invitation
-from gossamer.gossip.messages import Greeting, Meeting
 from gossamer.simulations import Mesh, SimulatedPeer, host_address
 
 
@@ -30,20 +24,6 @@ def _are_apart(*meshes: list[SimulatedPeer]) -> bool:
         for peers in meshes
         for peer in peers
     )
-
-
-def _as_earlier_version(peer: SimulatedPeer) -> None:
-    """Let a peer greet like versions without `Meeting.CAREFUL`: it accepts any mesh at a seed."""
-    border, seeds = peer.gossip.inside.admission, peer.gossip.inside.seeds
-    greet = border.greet
-
-    def greet_all(exchange: Any, name: str, now: float, **options) -> Greeting:
-        meeting = Meeting.INTENDED if exchange.address in seeds else Meeting(0)
-        return replace(greet(exchange, name, now, **options), meeting=meeting)
-
-    border.greet = greet_all  # type: ignore[method-assign]
-    for seed in seeds._seeds.values():
-        seed.invitation = _Invitation.BY_JOIN
 
 
 @pytest.mark.long
@@ -67,14 +47,10 @@ def test_a_peer_waits_for_a_seed_that_comes_up_late(seed: int, late: float) -> N
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
-@pytest.mark.parametrize("is_earlier", [False, pytest.param(True, marks=outside_ci)])
-def test_a_seed_that_moves_takes_nobody_along(seed: int, is_earlier: bool) -> None:
+def test_a_seed_that_moves_takes_nobody_along(seed: int) -> None:
     """The others have the moved peer as their seed and ping it for ever, but do not follow it."""
     mesh = Mesh(seed, trace=False)
     (moved, *production), staging = _grow(mesh, 4), _grow(mesh, 3)
-    if is_earlier:
-        for peer in production:
-            _as_earlier_version(peer)
     moved.crash()
     moved.restart(seeds=[staging[1].address])
     mesh.run_for(120.0)
@@ -114,8 +90,7 @@ def test_a_peer_without_other_seeds_is_taken_back_by_its_address(own: bool) -> N
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("is_earlier", [False, True])
-def test_an_operator_joins_two_meshes_also_where_a_host_has_moved(is_earlier: bool) -> None:
+def test_an_operator_joins_two_meshes_also_where_a_host_has_moved() -> None:
     """An earlier meeting at that address does not prevent the join."""
     mesh = Mesh(1, trace=False)
     (moved, *production), staging = _grow(mesh, 3), _grow(mesh, 3)
@@ -123,12 +98,9 @@ def test_an_operator_joins_two_meshes_also_where_a_host_has_moved(is_earlier: bo
     moved.restart(seeds=[staging[0].address])
     mesh.run_for(30.0)
     assert _are_apart(production, [*staging, moved])
-    if is_earlier:
-        _as_earlier_version(production[0])
-    production[0].join([(staging[1] if is_earlier else moved).address])
+    production[0].join([moved.address])
     mesh.run_until(mesh.complete, 60.0)
-    if not is_earlier:  # an earlier version does not say that its ids belong to two meshes
-        mesh.run_until(lambda: len(mesh.events(MeshesMerged)) == len(mesh), 60.0)
+    mesh.run_until(lambda: len(mesh.events(MeshesMerged)) == len(mesh), 60.0)
 
 
 @pytest.mark.long

@@ -8,27 +8,15 @@ from random import Random
 from threading import Event
 
 import pytest
-from real.needed import sampled
 from real.ports import free_address
 from real.processes import GOSSAMER, RunningPeer, eventually, everywhere
 from releases.versions import earlier_version
 
 from gossamer import __version__
+from gossamer.gossip import OLDEST_RELEASE
 
 pytestmark = [pytest.mark.processes, pytest.mark.long]
 
-_RELEASES = {
-    "76ba9c0c": "0.20.0",
-    "e51d5ac8": "0.19.0",
-    "fc73d974": "0.18.0",
-    "04f9cde6": "0.17.0",
-    "c275ffa4": "0.16.0",
-    "4ceb4eca": "0.15.0",
-    "3008464a": "0.14.0",
-    "7790b951": "0.13.0",
-    "6fc8d742": "0.12.0",
-}
-_LATEST, *_, _OLDEST = _RELEASES
 _SOON = 60.0
 _INSTANCES = "/v1/services/db/instances"
 
@@ -92,9 +80,8 @@ def _status(peer, method, path, body):
         return None  # it is restarting
 
 
-@pytest.mark.parametrize("commit", sampled(_RELEASES, in_ci=[_LATEST, _OLDEST]))
-def test_no_acknowledged_write_is_lost_by_an_upgrade_and_a_rollback(commit, tmp_path):
-    old = earlier_version(tmp_path / "old", commit)
+def test_no_acknowledged_write_is_lost_by_an_upgrade_and_a_rollback(tmp_path):
+    old = earlier_version(tmp_path / "old")
     addresses = {name: (free_address(), free_address()) for name in "abc"}
     seeds = [f"--join={gossip}" for gossip, _ in addresses.values()]
     peers = {}
@@ -128,6 +115,6 @@ def test_no_acknowledged_write_is_lost_by_an_upgrade_and_a_rollback(commit, tmp_
             client.stop.set()
             writing.result()
             everywhere([*peers.values()], lambda peer: not client.differences(peer), _SOON)
-            release = _RELEASES[commit] if program is old else __version__
-            assert {peer.info()["release"] for peer in peers.values()} == {release}
+            release = OLDEST_RELEASE if program is old else __version__
+            assert {peer.info()["version"] for peer in peers.values()} == {release}
         assert set(client.expected.values()) == {"UP", "OUT_OF_SERVICE", "set", None}

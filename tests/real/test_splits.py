@@ -78,8 +78,8 @@ def test_a_join_by_mistake_is_undone_for_good(tmp_path: Path) -> None:
             place.peer.kill()
 
 
-def test_peers_of_an_earlier_version_bring_nobody_back(tmp_path: Path) -> None:
-    """One still has the mistaken seed, without effect; one cannot part, and is reported."""
+def test_peers_of_the_last_release_are_parted_too(tmp_path: Path) -> None:
+    """One still has the mistaken seed, without effect."""
     earlier = earlier_version(tmp_path / "version")
     first = _Place(tmp_path, "prod-1")
     second = _Place(tmp_path, "prod-2", first.peer.gossip, program=earlier)
@@ -91,14 +91,11 @@ def test_peers_of_an_earlier_version_bring_nobody_back(tmp_path: Path) -> None:
         second.peer.ask("POST", "/v1/join", {"addresses": [third.peer.gossip]})
         eventually(lambda: _is_mesh(*places), _LIMIT)
 
-        said = gossamer("part", "staging-1", "staging-2", "--json", http=first.peer.http)
-        assert said.code == 1
-        [parted, stayed] = json.loads(said.out)["members"]
-        assert (parted["parted"], stayed["reason"]["code"]) == (True, "version")
-        eventually(lambda: _is_mesh(first, second, fourth) and _is_mesh(third), _LIMIT)
+        assert gossamer("part", "staging-1", "staging-2", http=first.peer.http).code == 0
+        eventually(lambda: _is_mesh(first, second) and _is_mesh(third, fourth), _LIMIT)
         second.restart(by_force=True)
-        eventually(lambda: _is_mesh(first, second, fourth), _LIMIT)
-        throughout(lambda: _is_mesh(first, second, fourth) and _is_mesh(third), 5)
+        eventually(lambda: _is_mesh(first, second), _LIMIT)
+        throughout(lambda: _is_mesh(first, second) and _is_mesh(third, fourth), 5)
     finally:
         for place in places:
             place.peer.kill()

@@ -1,34 +1,18 @@
-"""A mesh with disks in which every peer is upgraded from an earlier version to this one.
-
-`earlier_version.tar.xz` has the source of the first version with keys on disk: `gossip/`,
-`peers/` and `cli/` as one package, without the modules that only tests and simulations use.
-"""
+"""A mesh with disks in which every peer is upgraded from the last release to this version."""
 
 import sqlite3
-import sys
-import tarfile
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 from real.processes import GOSSAMER, RunningPeer, eventually, everywhere
-from releases.versions import extract
+from releases.versions import earlier_version
 
 pytestmark = [pytest.mark.processes, pytest.mark.long]
 
-_ARCHIVE = Path(__file__).parents[1] / "support" / "releases" / "earlier_version.tar.xz"
-_START = "import sys; sys.path.insert(0, {!r}); from gossamer.cli import main; main()"
 # In seconds, for a busy machine.
 _SOON = 120.0
-
-
-@pytest.fixture
-def earlier(tmp_path: Path) -> list[str]:
-    """Return the `gossamer` command of the earlier version."""
-    with tarfile.open(_ARCHIVE) as archive:
-        extract(archive, tmp_path / "earlier")
-    return [sys.executable, "-c", _START.format(str(tmp_path / "earlier"))]
 
 
 class Site:
@@ -99,9 +83,9 @@ def site(tmp_path: Path) -> Iterator[Site]:
         yield Site(tmp_path, stack)
 
 
-def test_peers_are_upgraded_one_after_another(site: Site, earlier: list[str]) -> None:
+def test_peers_are_upgraded_one_after_another(site: Site, tmp_path: Path) -> None:
     """During the upgrade, both versions show all writes, and afterwards none is lost."""
-    names = ["a", "b", "c"]
+    names, earlier = ["a", "b", "c"], earlier_version(tmp_path / "earlier")
     for name in names:
         site.start(name, earlier)
     site.write("before")

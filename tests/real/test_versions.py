@@ -1,4 +1,4 @@
-"""Peers of f97a7a7 and of this version in one mesh, through a partition, restarts and leaves."""
+"""The last release and this version in one mesh, through a partition, restarts and leaves."""
 
 import json
 from pathlib import Path

@@ -16,11 +16,7 @@ from releases.versions import NO_HISTORY
 
 _HISTORIES = "chaos/test_simulated.py"
 _ORDERS = "mesh/test_small_worlds.py::test_no_order_of_events_breaks_a_promise"
-_ROLLING_UPGRADES = [
-    "real/test_rolling_upgrade.py"
-    f"::test_no_acknowledged_write_is_lost_by_an_upgrade_and_a_rollback[{commit}]"
-    for commit in ("6fc8d742", "76ba9c0c")
-]
+_ROLLING_UPGRADE = "real/test_rolling_upgrade.py"
 _WAYS_OF_RUNNING = [
     f"lab/test_ways.py::test_a_promise_holds_in_every_way[{promise}-{way}]"
     for promise in ("seeds_are_down", "host_is_cut_off", "seed_is_reloaded")
@@ -54,7 +50,7 @@ GUARDS = {
     ),
     "A write cannot be lost while one copy survives": (
         _HISTORIES,
-        *_ROLLING_UPGRADES,
+        _ROLLING_UPGRADE,
         "peers/state/kv/test_disk.py",
         "peers/state/kv/test_outages.py::test_keys_survive_a_second_stop_soon_after_the_start",
         "real/test_restarts.py::test_nothing_durable_is_lost_by_crashes[few]",
@@ -67,7 +63,7 @@ GUARDS = {
     ),
     "Programs of the last release keep working": ("promises/test_surfaces.py",),
     "Stored data opens, and released versions run in one mesh": (
-        *_ROLLING_UPGRADES,
+        _ROLLING_UPGRADE,
         *_STORED,
         "real/test_upgrades.py",
         "real/test_versions.py",
@@ -84,7 +80,7 @@ _NEVER_RETRIED = (
     *_STORED,
     "real/test_moves_and_drains.py",
     "real/test_restarts.py",
-    "real/test_rolling_upgrade.py",
+    _ROLLING_UPGRADE,
     "real/test_upgrades.py",
 )
 ENTRIES = sorted({entry for guards in GUARDS.values() for entry in guards} | {*_NEVER_RETRIED})

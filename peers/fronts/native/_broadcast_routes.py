@@ -42,7 +42,6 @@ _AHEAD = 1000
 # In seconds, by the limit that is reached. Room returns when old broadcasts are withdrawn.
 _RETRY_AFTER: dict[str | None, bytes] = {"rate": b"1", "broadcasts": b"10"}
 _SINCE = Parameter("since", "The id of an event to start after; empty for all that are kept.")
-# A header, because a peer of 0.11.0 refuses a query parameter that it does not know.
 _REPEATS = Parameter("X-Gossamer-Repeats", "`true`: another peer sends all that you may lack.")
 _LAST_ID = Parameter("Last-Event-ID", "The id of the last event, to resume after it.")
 
@@ -54,7 +53,7 @@ class SentJson(TypedDict):
     id: str
     sender: str
     at: str
-    earlier_release: Annotated[list[str], "Members that are too old to receive broadcasts."]
+    earlier_release: Annotated[list[str], "Always empty; clients of 0.21.0 read it."]
 
 
 class _Cursor:

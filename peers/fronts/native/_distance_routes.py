@@ -1,7 +1,5 @@
 """Round trips that the network coordinates estimate, and lookups in their order."""
 
-import re
-
 import trio
 
 from gossamer.peers.model import (
@@ -97,8 +95,6 @@ class DistanceRoutes:
 def _why_not(member: MemberInfo) -> str:
     if member.status not in {"alive", "suspect"}:
         return f"member {member.name} has no coordinate, since its status is {member.status}."
-    if member.version and [*map(int, re.findall(r"[0-9]+", member.version)[:2])] < [0, 11]:
-        return f"member {member.name} is too old for coordinates; upgrade it."
     return (
         f"member {member.name} has no coordinate here yet; it comes with the response to a probe,"
         " so try again in a while."

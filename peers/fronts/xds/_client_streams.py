@@ -329,8 +329,7 @@ class XdsClient:
             # An instance's zone is shorter, so a longer one differs also when it is cut.
             zone = shorten(node.locality.zone)
             tls = read_mutual_tls(*(_text_in(node, key) for key in TLS_KEYS))
-            listed, has_features = _text_in(node, "outside_names"), "features" in node.metadata
-            outside = read_outside_names(listed, node.cluster, has_features=has_features)
+            outside = read_outside_names(_text_in(node, "outside_names"))
             features, verified = read_features(node), read_verified(_text_in(node, VERIFY_KEY))
             self._place = ClientLocality(zone, namespace, features, tls, outside, verified)
             # gRPC's own clients can send no header with a token.

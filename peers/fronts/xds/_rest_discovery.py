@@ -137,11 +137,7 @@ class XdsMount:
 
             tls = read_mutual_tls(*(request.fields["texts"].get(key, "") for key in TLS_KEYS))
             zone = request.fields["zone"]
-            outside = read_outside_names(
-                request.fields["texts"].get("outside_names", ""),
-                request.fields["cluster"],
-                has_features=bool(request.fields["features"]),
-            )
+            outside = read_outside_names(request.fields["texts"].get("outside_names", ""))
             verified = read_verified(request.fields["texts"].get(VERIFY_KEY, ""))
             place = ClientLocality(
                 zone, request.namespace, _features(request), tls, outside, verified
@@ -335,7 +331,6 @@ def _read(request: Request) -> Sequence[object]:
         raise HttpError(400, "The body is not an xDS request.") from None
     request.fields = {"version": version, "names": list(dict.fromkeys(names)), "zone": zone}
     request.fields |= {"node": client, "texts": texts, "is_envoy": is_envoy}
-    request.fields["cluster"] = node.get("cluster")
     request.fields["features"] = features[:_FEATURES_MOST] if isinstance(features, list) else []
     return (namespace,)
 

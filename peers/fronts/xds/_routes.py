@@ -164,13 +164,11 @@ def _routes_as_json(rules: Traffic | None, ports: Ports) -> Sequence[str]:
     return text.split(json.dumps(_ANY)[1:-1])
 
 
-def read_outside_names(listed: str, cluster: str, *, has_features: bool) -> frozenset[str]:
+def read_outside_names(listed: str) -> frozenset[str]:
     """Return the names without a dot that a node wants looked up if they are no known service.
 
-    `*` means all. Bootstraps before 0.7.0 cannot list any, and their programs call such hosts.
+    `*` means all.
     """
-    if cluster == "gossamer" and not has_features:
-        return frozenset("*")
     names = listed.lower().split(",", _OUTSIDE_NAMES)[:_OUTSIDE_NAMES]
     return frozenset(each for each in names if re.fullmatch(r"\*|[a-z0-9_-]{1,63}", each))
 
@@ -260,7 +258,7 @@ def _repeating(cluster: str, rules: Traffic) -> list[dict[str, Any]]:
             "retriableHeaders": [_marked("unreached")],
         }
         reading["requestBodyBufferLimit"] = any_other["requestBodyBufferLimit"] = _RETRY_BYTES
-    # The calling program could pass it on, and bootstraps before 0.7.0 do not remove it.
+    # The calling program could pass it on, and a hand-written bootstrap does not remove it.
     return [{**each, "responseHeadersToRemove": [_SILENT]} for each in (reading, any_other)]
 
 

@@ -269,7 +269,7 @@ class Reading(Protocol):
         """Return the estimated round trip between two members, in seconds; `b` is this peer.
 
         None means that a member is unknown or has left, or that its coordinate is not known yet.
-        From this peer to a member that is too old for coordinates, you get the measured round trip.
+        From this peer to a member that has no coordinate yet, you get the measured round trip.
         """
         ...
 

@@ -63,7 +63,7 @@ def write_portable(plans: Sequence[CheckPlan], address: str, ip: str | None, hom
         literal = "127.0.0.1"
     for plan in plans:
         why = _obstacle(plan.check, address) or (literal and _refusal(literal, home))
-        if plan.consul or isinstance(plan.check, ExtendedCheck):  # earlier peers cannot read them
+        if plan.consul or isinstance(plan.check, ExtendedCheck):  # records have no such fields
             why = "it has consul, redirects or server_name"
         if why:
             raise BadInput(

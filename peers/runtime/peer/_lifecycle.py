@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, TypeVar
 import trio
 
 from gossamer.gossip import (
+    OLDEST_RELEASE,
     Address,
     ConditionChanged,
     Event,
@@ -24,6 +25,7 @@ from gossamer.gossip import (
     Metric,
     Observer,
     Quarantine,
+    SeedOutdated,
     Status,
     compose,
     measured,
@@ -90,7 +92,10 @@ class Lifecycle:
         self._own_address = own_address
         self._storage = storage
         self.disk = disk
-        followers = [*followers, own_address, Observer(self._handle)]
+        self.refusal: str | None = None
+        """Why this peer has ended itself, as the end of a sentence about it."""
+        release_guard = Observer(self._leave_if_seed_is_outdated)
+        followers = [*followers, own_address, release_guard, Observer(self._handle)]
         self._lags: LagWatch = watch_lags()
         self._driver = Driver(
             gossip, endpoint, followers,
@@ -99,6 +104,7 @@ class Lifecycle:
         if bridge is not None:
             bridge.connect(
                 self._driver,
+                release_guard,
                 wall=wall,
                 boot_time=self._lags.now,
                 quarantine=quarantine,
@@ -340,7 +346,8 @@ class Lifecycle:
         """Return the error for calls to a peer that is leaving or has stopped."""
         if self._is_copy:
             return forked(self._gossip.name)
-        return Unavailable(f"peer {self._gossip.name} is leaving or has stopped: ask another peer")
+        why = self.refusal or "is leaving or has stopped: ask another peer"
+        return Unavailable(f"peer {self._gossip.name} {why}")
 
     def check_seeds(self, addresses: Sequence[Address]) -> None:
         """Raise `ConfigError` if the peers at these seeds could never reach this one."""
@@ -428,6 +435,17 @@ class Lifecycle:
         """Return whether the process was suspended, as opposed to busy."""
         is_long = lag.seconds > self._gossip.config.probe_timeout
         return is_long and lag.computed < lag.seconds * _HARDLY
+
+    def _leave_if_seed_is_outdated(self, events: Sequence[Event], _: float) -> None:
+        # It would go on answering pings, and be listed as alive without its instances.
+        for event in events:
+            if isinstance(event, SeedOutdated):
+                self.refusal = (
+                    f"has stopped, since its seed {format_address(event.address)} runs a release"
+                    f" before {OLDEST_RELEASE}: upgrade all peers to {OLDEST_RELEASE} first"
+                )
+                self.request_leave()
+                self._wake_waiting()
 
     def _handle(self, events: Sequence[Event], _: float) -> None:
         if any(isinstance(event, LeaveCompleted) for event in events):

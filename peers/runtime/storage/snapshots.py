@@ -46,7 +46,7 @@ from ._data_directory import (
     write_sign,
 )
 from ._database import NAME, RegistryFile, UnusableFile, companions, files_of
-from ._downgrade_copy import with_dropped
+from ._kept_copy import with_dropped
 
 _MANIFEST = "snapshot.json"
 _FORMAT = 1

@@ -34,7 +34,7 @@ from gossamer.peers.sdk.loops import call_soon, running_loop
 
 from ._failover import NoAnswer, PeerFailover, Unreachable, read_reply
 from ._leases import Leases
-from ._peer_connection import EarlierRelease, PeerConnection
+from ._peer_connection import PeerConnection
 from ._replica import Replica, Topic
 from ._requests import Result
 
@@ -177,7 +177,7 @@ class Attachment:
         link = self.link
         if not (link.life or self._has_awaited_peer):
             self.wait(
-                lambda: bool(link.life) or isinstance(link.failure, EarlierRelease | AccessDenied),
+                lambda: bool(link.life) or isinstance(link.failure, AccessDenied),
                 self.access.timeout,
             )
             self._has_awaited_peer = True

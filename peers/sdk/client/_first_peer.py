@@ -22,7 +22,7 @@ _PROBE_TIMEOUT = 2.0
 
 
 def as_guest(settings: ConnectionSettings) -> ConnectionSettings:
-    """Return the settings for other peers than the first; older peers ignore the header."""
+    """Return the settings for other peers than the first."""
     return settings._replace(headers={**settings.headers, "X-Gossamer-Guest": "true"})
 
 

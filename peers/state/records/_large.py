@@ -1,11 +1,11 @@
-"""Large instances: those that peers of earlier versions would refuse, and their record keys.
+"""Large instances: those beyond the limits of the small families, and their record keys.
 
 The `SMALL_` limits of the model are frozen: all versions check them in the families of instances,
 remote ops and reports, and so agree on these records. Whatever exceeds them goes into the `LARGE`
-families, which earlier versions replicate without reading. Everything else never does.
+families. Everything else never does.
 
     key      the family, a line feed, and a hash of service and id
-    value    form, service, id, and the bytes that the record has in the earlier family; frozen
+    value    form, service, id, and the bytes that the record has in the small family; frozen
 
 A remote op or a report is large only if its names are. An instance also is by its values, so it
 may change its family; see `instance_key_in`.

@@ -88,7 +88,7 @@ def stored(peer, prefix):
 
 
 def test_keys_of_every_kind_arrive_alike_with_old_and_new_commands_and_peers(peer, tmp_path):
-    old_command = earlier_version(tmp_path / "old", "4ceb4eca")
+    old_command = earlier_version(tmp_path / "old")
     addresses = ("--bind", "127.0.0.1:0", "--http", "127.0.0.1:0")
     old_peer = RunningPeer(tmp_path, "old", *addresses, program=old_command)
 

@@ -24,7 +24,7 @@ from gossamer.cli.gateways._pools import PoolUncertain
 from gossamer.cli.importing._consul_unsupported import _FEATURES
 from gossamer.cli.importing._key_copies import ForeignValue, KeyCopies
 from gossamer.gossip import Reason, compose, the_command
-from gossamer.peers.inputs.older_peers import guess_parts
+from gossamer.peers.inputs.sentence_parts import guess_parts
 from gossamer.peers.model import FailingComponent, PeerInfo
 from gossamer.peers.runtime.storage._unmerged import _describe as describe_unmerged
 
@@ -66,7 +66,7 @@ def test_variables_are_repeated_except_the_token(monkeypatch):
     assert command == "gossamer register --namespace '' --http b:1 --cert c -- -x"
 
 
-def test_a_name_in_a_text_of_an_older_peer_is_not_taken_for_a_command():
+def test_a_name_in_a_text_without_parts_is_not_taken_for_a_command():
     text = "The key 'gossamer info' is undecided: run 'gossamer forget --dead'"
     assert render(guess_parts(text), http="b:1") == text.replace("forget", "forget --http b:1")
 

@@ -6,14 +6,12 @@ import subprocess
 import time
 from collections.abc import Iterator
 from math import inf
-from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
 from real.command_line import LIMIT, gossamer, spawn
 from real.processes import RunningPeer, eventually, peers_in
-from releases.versions import earlier_version
 from trio.testing import MockClock
 from vendors.eureka import instance
 from vendors.old_registry import ANSWERS, old_registry
@@ -118,20 +116,6 @@ def test_a_peer_of_the_mesh_itself_is_not_copied(peer: RunningPeer) -> None:
         both = gossamer("import", listed, "--once", http=peer.http)
     assert both.code == 0, both.err
     assert old.url in both.out
-
-
-@pytest.mark.processes
-def test_a_peer_of_an_earlier_version_gets_copies_too(tmp_path: Path) -> None:
-    """An old peer refuses unknown fields, and may run until its host is upgraded."""
-    program, here = earlier_version(tmp_path / "source"), "127.0.0.1:0"
-    peer = RunningPeer(tmp_path, "earlier", "--bind", here, "--http", here, program=program)
-    try:
-        with old_registry() as old:
-            copied = gossamer("import", f"eureka://{old.url}", "--once", http=peer.http)
-        assert copied.code == 0, copied.err
-        assert sources(peer, "orders") == {FIRST: "import", SECOND: "import"}
-    finally:
-        peer.kill()
 
 
 def test_a_delta_says_what_has_ended() -> None:

@@ -49,7 +49,7 @@ async def test_a_peer_describes_each_route_and_its_parameters(autojump_clock: ob
             ]
         )
         async with serve_lab(front.server(peer)) as lab:
-            paths = (await lab.connect().get(routes.OPENAPI.target)).json["paths"]
+            paths = (await lab.connect().get("/v1/openapi.json")).json["paths"]
     served = {
         (method.upper(), re.sub(r"\{\w+\}", "x", path)): operation.get("parameters", ())
         for path, operations in paths.items()

@@ -8,7 +8,6 @@ from releases.mixed_mesh import MixedMesh
 from gossamer.simulations import Lag, Loss
 
 # The last release in which steady changes stop anti-entropy.
-OLDER = "fc73d974"
 # In seconds: the faults of a run begin within this time, and the activity never ends.
 _FAULTS_UNTIL = 3.0
 _LONGEST_CUT = 2.5
@@ -52,7 +51,7 @@ class BusyMesh:
     """Steady writers, short cuts of one or more peers, and visitors that leave or crash."""
 
     def __init__(self, seed, activity):
-        self._mesh = mesh = MixedMesh(seed, OLDER, activity.older_share)
+        self._mesh = mesh = MixedMesh(seed, activity.older_share)
         self._rng, self._activity = Random(seed), activity
         self._peers = mesh.settle(activity.peers, zone_of=lambda n: f"z{n % activity.zones}")
         shuffled = self._rng.sample(self._peers, activity.peers)
@@ -80,9 +79,9 @@ class BusyMesh:
         return oldest
 
     def _lacks(self):
-        """Yield the oldest missing change of each connected owner, at each connected new peer."""
+        """Yield the oldest missing change of each connected owner, at each connected peer."""
         connected = self._connected_since
-        for name in connected.keys() - self._mesh.older:
+        for name in connected:
             parts = self._mesh[name].gossip.parts
             for owner in connected:
                 version = 1 + (parts[owner].version if owner in parts else 0)
@@ -120,10 +119,8 @@ class BusyMesh:
         guard = self._mesh.cut(side, [peer for peer in self._mesh if peer not in side])
         for peer in side:
             del self._connected_since[peer.name]
-        # An older peer starts no sync in a busy mesh, so what only it has waits until one picks it.
         for peer in self._quiet:
-            if peer not in side or peer.name not in self._mesh.older:
-                self._write(peer)
+            self._write(peer)
         seconds = self._rng.uniform(1, _LONGEST_CUT)
 
         def heal():

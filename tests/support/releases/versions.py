@@ -16,6 +16,8 @@ import pytest
 _ROOT = Path(__file__).resolve().parents[3]
 # The last release, 0.21.0: its peers run in one mesh with those of this version.
 RELEASED = "bba3c6165"
+# The release before it, 0.20.0, whose peers are refused.
+OUTDATED = "76ba9c0c8"
 NO_HISTORY = "the git history here lacks"
 _START = "import sys; sys.path.insert(0, {!r}); from gossamer.cli import main; main()"
 

@@ -5,7 +5,7 @@ from importlib import import_module
 
 import trio
 from releases.earlier_town import earlier_town
-from releases.versions import importable_version
+from releases.versions import RELEASED, importable_version
 from vendors.consul import open_client
 
 from .checked_servers import PORT, QueueingServer
@@ -24,10 +24,6 @@ CONSUL_REQUESTS = {
     "drain": ("agent/service/maintenance/o1?enable=true",),
     "deregister": ("agent/service/deregister/o1",),
 }
-# The last release in which the latest result of any peer counts.
-EARLIER = "e51d5ac8"
-# The release in which each report moves the instance.
-MOVING = "76ba9c0c"
 
 
 class Site:
@@ -122,12 +118,12 @@ class Site:
 
 
 @asynccontextmanager
-async def open_site(directory, earlier=(), release=EARLIER):
+async def open_site(directory, earlier=()):
     async with open_town() as town, trio.open_nursery() as nursery:
         site = Site(town, nursery, directory)
         await site.server.start(nursery)
         for number in (1, 2, 3):
-            await site.start(number, release if number in earlier else None)
+            await site.start(number, RELEASED if number in earlier else None)
         await trio.sleep(3)
         nursery.start_soon(site.watch)
         nursery.start_soon(site.keep_reporting)

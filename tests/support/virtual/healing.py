@@ -1,4 +1,4 @@
-"""Heals a partition of simulated cores, some of which may run a release with slow anti-entropy."""
+"""Heals a partition of simulated cores, some of which may run the last release."""
 
 from typing import NamedTuple
 
@@ -6,7 +6,6 @@ from releases.mixed_mesh import MixedMesh
 
 from gossamer.simulations import Bandwidth, Costs, Loss
 
-RELEASE = "3008464a"
 RECORD_BYTES = 150
 # In seconds: how long the partition lasts, and for how long after it bytes count at least.
 CUT_FOR = 20
@@ -25,9 +24,6 @@ class Conditions(NamedTuple):
 
 
 class HealingMesh(MixedMesh):
-    def __init__(self, seed, older_share):
-        super().__init__(seed, RELEASE, older_share)
-
     def publish(self, peer, keys):
         for key in keys:
             peer.gossip.publish(f"i{key}", self.rng.randbytes(RECORD_BYTES), self.now)

@@ -41,7 +41,7 @@ def split_tags(tags: Any) -> tuple[Any, list[str]]:
         return tags, []  # the registry refuses them
     split = _split_at(tags, SMALL_TAG_COUNT, SMALL_TAG_LENGTH)
     if sum(len(each) + 3 for each in split[1]) <= SMALL_FOREIGN_BYTES:
-        return split  # peers of earlier versions may show the instance so
+        return split  # the record stays in its small family
     return _split_at(tags, TAG_COUNT, TAG_LENGTH)
 
 

@@ -3,6 +3,7 @@
 import pytest
 import trio
 from releases.earlier_town import earlier_town
+from releases.versions import RELEASED
 from virtual.web_servers import marks, open_server_town
 from virtual.whole_peers import alive, until, vanish
 from virtual.whole_regions import open_regions
@@ -16,11 +17,10 @@ def has_census(peer):
     return any(CENSUS in part.records for part in peer._gossip.parts.values())
 
 
-@pytest.mark.parametrize("release", ["76ba9c0c8", "c275ffa4"])
-async def test_an_older_peer_replicates_a_census_until_the_loss_ends(release, autojump_clock):
+async def test_an_older_peer_replicates_a_census_until_the_loss_ends(autojump_clock):
     async with open_server_town() as town:
         peer, *lost = await town.start_many(3)
-        older = await earlier_town(town, town.nursery, release).start(4)
+        older = await earlier_town(town, town.nursery, RELEASED).start(4)
         await trio.sleep(10)
         town.network.cut(["10.0.0.1", "10.0.0.4"], [each.address[0] for each in lost])
         await until(lambda: has_census(older), 60, interval=1)
@@ -29,7 +29,7 @@ async def test_an_older_peer_replicates_a_census_until_the_loss_ends(release, au
         await until(lambda: not marks(peer) and not marks(older), 60, interval=1)
 
 
-@pytest.mark.parametrize("release", [None, "76ba9c0c8"])
+@pytest.mark.parametrize("release", [None, RELEASED])
 async def test_a_census_on_a_disk_marks_nobody_after_a_restart(release, tmp_path, autojump_clock):
     async with open_server_town() as town:
         peer = await town.start(1, data_dir=tmp_path)

@@ -6,11 +6,11 @@ from campaigns.loss_judge.known import ALL_MARKED, NOBODY_MARKED
 from campaigns.loss_judge.ordinary import ordinary_life
 from campaigns.loss_judge.troubles import troubles
 from real.needed import sampled
-from releases.versions import importable_version
+from releases.versions import RELEASED, importable_version
 
 pytestmark = pytest.mark.long
 
-# The last version without the census.
+# The last version without the census, in which the judge must find a fault.
 EARLIER = "76ba9c0c8"
 
 
@@ -47,7 +47,7 @@ def test_the_judge_finds_a_missing_mark_of_the_earlier_version():
 @pytest.mark.processes
 @pytest.mark.parametrize("is_earlier_first", [True, False])
 def test_a_restarted_peer_gets_the_mark_and_its_end_from_the_other_version(is_earlier_first):
-    packages = [importable_version(EARLIER), "gossamer"][:: 1 if is_earlier_first else -1]
+    packages = [importable_version(RELEASED), "gossamer"][:: 1 if is_earlier_first else -1]
     outage = "a, b, c, d form a mesh; c, d lose power; 30 s pass; b restarts; 20 s pass"
     assert final_marks([outage], packages) == {True}
     assert final_marks([outage, "accept-loss at a; 5 s pass"], packages) == {False}

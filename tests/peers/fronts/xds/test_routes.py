@@ -212,7 +212,6 @@ async def test_a_client_remembers_services_with_dots(autojump_clock: MockClock, 
         pytest.param({"features": ["http2"]}, [], id="none"),
         pytest.param({"features": ["http2"], "outside_names": "DB,a b"}, ["db"], id="listed"),
         pytest.param({"features": ["http2"], "outside_names": "*"}, None, id="all"),
-        pytest.param({}, None, id="a bootstrap before 0.7.0"),
     ],
 )
 @pytest.mark.parametrize("minor", [37, 40])

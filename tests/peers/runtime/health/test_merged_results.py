@@ -4,14 +4,9 @@ from random import Random
 
 import pytest
 import trio
+from releases.versions import OUTDATED
 from virtual.checked_site import (
-    ADDRESS,
-    CONSUL,
-    CONSUL_REQUESTS,
-    EARLIER,
     EXPIRING,
-    GRACE,
-    MOVING,
     NAMES,
     PROBED,
     REPORTED,
@@ -174,23 +169,14 @@ async def test_failures_at_several_peers_add_up_to_flapping(autojump_clock, tmp_
         await until(lambda: site.status() == "UP", 20, 0.5)
 
 
-# Four traps of the design
-
-
-@USES_GIT
-async def test_results_that_a_rollback_has_frozen_do_not_count(autojump_clock, tmp_path):
-    async with open_site(tmp_path) as site:
-        await site.register((1, 2), REPORTED)
-        await site.restart(2, MOVING)
-        assert record_of(site, 1).heard_at("p1")
-        await until(lambda: site.status() == "DOWN", GRACE + TTL, 0.1)
+# Traps of the design
 
 
 @USES_GIT
 async def test_an_upgrade_keeps_a_result_that_is_later_than_the_shared_ones(
     autojump_clock, tmp_path
 ):
-    async with open_site(tmp_path, earlier=(1,), release=MOVING) as site:
+    async with open_site(tmp_path, earlier=(1,)) as site:
         await site.register((1, 2), LONG)
         for number, status in ((2, "critical"), (1, "passing")):
             site.report(number, status)
@@ -202,31 +188,33 @@ async def test_an_upgrade_keeps_a_result_that_is_later_than_the_shared_ones(
 
 @USES_GIT
 @pytest.mark.parametrize("number", [1, 2], ids=["reported to 1", "reported to 2"])
-@pytest.mark.parametrize("rolled_back", [(1,), (2,), (1, 2)], ids=str)
 @pytest.mark.parametrize(
     ("frozen", "latest", "shown"), [("passing", "critical", "DOWN"), ("critical", "passing", "UP")]
 )
-async def test_frozen_results_do_not_return_with_the_next_upgrade(
-    autojump_clock, tmp_path, frozen, latest, shown, rolled_back, number
+async def test_results_that_0_20_left_unchanged_on_the_disks_do_not_return(
+    autojump_clock, tmp_path, frozen, latest, shown, number
 ):
+    async def restart_both(release):
+        for peer in (1, 2):
+            await site.stop(peer)
+        for peer in (1, 2):
+            await site.start(peer, release, joins=False)
+        await trio.sleep(10)
+
     async with open_site(tmp_path) as site:
         await site.register((1, 2), LONG)
         for peer in (1, 2):
             site.report(peer, frozen)
             await trio.sleep(1)
-        for peer in rolled_back:
-            await site.restart(peer, MOVING)
-            await trio.sleep(3)
+        site.cut_off(3)
+        await restart_both(OUTDATED)
         site.report(number, latest)
         await trio.sleep(30)  # until each disk has the other peer's records
-        async with site.staying(shown):
-            for peer in rolled_back:
-                await site.restart(peer)
-                await trio.sleep(10)
+        await restart_both(None)
+        assert [site.status(peer) for peer in (1, 2)] == [shown] * 2
 
 
 async def test_a_restart_loses_no_result_to_members_from_the_disk(autojump_clock, tmp_path):
-    """The `checks` of an older owner would count as a later result, and end that of peer 1."""
     async with open_site(tmp_path) as site:
         await site.register((2,), LONG)
         await site.register((1,), LONG, reports=False)
@@ -400,55 +388,3 @@ async def test_a_new_output_at_the_new_peer_shows_within_a_minute(autojump_clock
             await trio.sleep(2)
             site.report(2, "warning", output="new")
         assert site.shown().output == "new"
-
-
-# Older owners
-
-
-@USES_GIT
-@pytest.mark.parametrize(("release", "owner"), [(EARLIER, "p1"), (MOVING, "p2")])
-async def test_a_stray_report_beside_an_older_owner_does_no_harm(
-    autojump_clock, tmp_path, release, owner
-):
-    async with open_site(tmp_path, (1,), release) as site:
-        await site.register((1, 2), REPORTED)
-        async with site.staying("UP"):
-            site.report(2)
-            await trio.sleep(0.5)
-            assert site.shown().owner == owner
-            site.reports_to = 1
-            await trio.sleep(3 * TTL)
-        assert site.shown().owner == "p1"
-
-
-@USES_GIT
-async def test_a_move_from_an_owner_of_0_20_ends_no_other_ttl(autojump_clock, tmp_path):
-    async with open_site(tmp_path, (1,), MOVING) as site:
-        await site.register((1, 2), REPORTED, {**REPORTED, "name": "db"})
-        for _ in range(TTL):
-            await trio.sleep(2)
-            site.report(1)
-            site.report(1, check="db")
-        async with site.staying("UP"):
-            site.report(2)
-            await trio.sleep(TTL - 1)
-
-
-@USES_GIT
-async def test_deregister_after_at_a_former_peer_of_0_20_does_not_end_it(autojump_clock, tmp_path):
-    async with open_site(tmp_path, (1,), MOVING) as site:
-        await site.register((1, 2), EXPIRING)
-        async with site.staying("UP"):
-            site.reports_to = 2
-            await trio.sleep(3 * (TTL + EXPIRING["deregister_after"]))
-        assert site.status(1) == "UP"
-
-
-@USES_GIT
-async def test_a_consul_client_registers_again_to_leave_an_owner_of_0_19(autojump_clock, tmp_path):
-    async with open_site(tmp_path, (1,)) as site, site.consul(2) as spare:
-        await spare.register(**CONSUL)
-        await site.use_consul("register 1, pass 1")
-        assert (await spare.put(*CONSUL_REQUESTS["pass"])).status == 404
-        await site.use_consul("register 2, pass 2")
-        assert (site.shown().address, site.shown().owner) == (ADDRESS, "p2")

@@ -27,7 +27,7 @@ from gossamer import (
 )
 from gossamer.balance import Balancer
 from gossamer.client import AccessDenied, AsyncAttachedPeer, Unreachable, attach
-from gossamer.peers.fronts.native import _attach_session, _attach_stream, _instance_routes
+from gossamer.peers.fronts.native import _attach_session, _instance_routes
 from gossamer.peers.model import Drain, Sample
 from gossamer.peers.sdk.client import _peer_connection, _replica
 
@@ -576,12 +576,6 @@ def test_a_forked_process_has_its_own_connection_and_instances(peer, program):
     assert os.waitpid(child, 0)[1] == 0
     program.register("orders", id="later", port=3)
     assert ids(program.lookup("orders")) == ["later", "parent"]
-
-
-def test_an_earlier_release_is_named(start, monkeypatch):
-    monkeypatch.setattr(_attach_stream.FollowMount, "routes", lambda *_: [])
-    with pytest.raises(Unavailable, match="too old to attach to: upgrade it"):
-        attach(http(start()), first_wait=20)
 
 
 @pytest.mark.parametrize("knows_causes", [True, False])

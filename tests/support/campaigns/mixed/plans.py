@@ -4,9 +4,10 @@ from collections.abc import Iterator
 from random import Random
 from typing import Any, NamedTuple
 
+from releases.versions import RELEASED
+
 from campaigns.peer_settings import CHOICES, draw_settings
 
-_RELEASES = ("76ba9c0c", "e51d5ac8")
 HOST_NAME, ADDRESS = "app.internal", "10.9.0.1"
 # An idle mesh costs most of a run, so many services share one.
 _SERVICES, _ROUNDS = 32, 9
@@ -79,7 +80,9 @@ def plan_of(seed: int) -> Plan:
     """Return the plan of a seed."""
     rng = Random(seed)
     hosts = draw_settings(rng, rng.choice([2, 3, 3, 4]))
-    zones = _mix_releases(rng, hosts) if rng.random() < 0.3 else [CHOICES["zone"]] * len(hosts)
+    if rng.random() < 0.3:
+        for host in rng.sample(hosts, rng.randrange(1, len(hosts))):
+            host["release"] = RELEASED
     if rng.random() < 0.3:
         rings = rng.choice(_KEY_RINGS)
         hosts = [host | {"keys": rng.choice(rings)} for host in hosts]
@@ -91,32 +94,13 @@ def plan_of(seed: int) -> Plan:
         steps += [step for step in turn if step.kind != "rest"]
         while faults and rng.random() < 0.45:
             [kind], host = _choose(rng, FAULTS, faults), rng.randrange(len(hosts))
-            arguments = zones[host] if kind == "rezone" else _ARGUMENTS.get(kind, [None])
+            arguments = CHOICES["zone"] if kind == "rezone" else _ARGUMENTS.get(kind, [None])
             steps.append(Step("", kind, host, rng.choice(arguments)))
     return Plan(seed, hosts, steps)
 
 
 def _choose(rng: Random, weights: dict[str, int], kinds: list[str], count: int = 1) -> list[str]:
     return rng.choices(kinds, [weights[kind] for kind in kinds], k=count)
-
-
-def _mix_releases(rng: Random, hosts: list[dict]) -> list[tuple]:
-    """Let some hosts run a release; return the zones that each host may have.
-
-    Releases up to 0.20.0 have two faults. With a zone, they may end beside a peer without one. And
-    with a full queue of remote ops, they write without end.
-    """
-    release, all_have_zones = rng.choice(_RELEASES), rng.random() < 0.5
-    for host in rng.sample(hosts, rng.randrange(1, len(hosts))):
-        host["release"] = release
-        host.pop("overrides", None)
-    if all_have_zones:
-        zones = [CHOICES["zone"][1:]] * len(hosts)
-    else:
-        zones = [(None,) if "release" in host else CHOICES["zone"] for host in hosts]
-    for host, allowed in zip(hosts, zones, strict=True):
-        host["zone"] = rng.choice(allowed)
-    return zones
 
 
 def _client(rng: Random, service: str, hosts: int, calls: list[str]) -> Iterator[Step]:

@@ -12,7 +12,7 @@ from collections import Counter, defaultdict
 from .plans import plan_of
 from .runs import MEASURES, play
 
-_MESHES = ("0.19.0", "0.20.0", "new", "new+0.20.0", "new+0.19.0")
+_MESHES = ("released", "new", "new+released")
 
 
 def _say(*cells):

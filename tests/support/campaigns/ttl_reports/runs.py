@@ -10,6 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import trio
+from releases.versions import RELEASED
 from virtual.whole_peers import open_town, run_seeded
 
 from campaigns.containment import strictly
@@ -18,7 +19,7 @@ from .clients import Client
 from .hosts import Host
 from .plans import DURATION, READER, SERVERS, WARM_UP
 
-RELEASES = {"0.19.0": "e51d5ac8", "0.20.0": "76ba9c0c", "new": None}
+RELEASES = {"released": RELEASED, "new": None}
 MEASURES = ("false DOWN", "false UP", "wake-ups")
 # In seconds. The tolerance covers gossip, and the interval of an HTTP check.
 _STEP, _TOLERANCE = 0.5, 2.0
@@ -27,7 +28,7 @@ _STEP, _TOLERANCE = 0.5, 2.0
 def play(plan, mesh="new"):
     """Return a `Counter` of the measures for each client's plan.
 
-    `mesh` is one of `RELEASES`, or two such as `new+0.20.0`; the second runs at `plan.older`.
+    `mesh` is one of `RELEASES`, or two such as `new+released`; the second runs at `plan.older`.
     """
     with strictly(), TemporaryDirectory() as directory:
         return run_seeded(plan.seed, _play, plan, mesh.split("+"), Path(directory))

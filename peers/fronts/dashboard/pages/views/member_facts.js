@@ -8,9 +8,9 @@ export function isGone({ status }) {
   return status === "dead" || status === "left";
 }
 
-/** Peers before 0.2.0 name no release, and neither does one that this peer has only heard of. */
-export function releaseOf({ release, version }) {
-  return release ?? (version === "0.1.0" ? "before 0.2.0" : "unknown");
+/** A member that this peer has only heard of names no release. */
+export function releaseOf({ release }) {
+  return release ?? "unknown";
 }
 
 export function milliseconds(seconds) {

@@ -10,29 +10,30 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from gossamer.peers.state.disk import (
-    CHECKS,
-    UNPLACED,
-    KeptPart,
-    StoredState,
-)
+from gossamer.peers.state.disk import CHECKS, UNPLACED, KeptPart, StoredState
 from gossamer.peers.state.records import (
-    last_renewed_at,
+    INSTANCES,
+    RecordRefused,
+    RecordUnknown,
+    decode_record,
+    encode_instance,
+    family_of,
+    parse_key,
+    renewed,
 )
 from gossamer.peers.system.log import logger
 
-from ._database import (
-    NAME,
-    RegistryFile,
-    UnusableFile,
-)
+from ._database import NAME, RegistryFile, UnusableFile
 
 KEPT_NAME = f"{NAME}.kept"
 _MARK = "\nkept "
 
 
 def retire_copy(directory: Path, name: str, present: StoredState) -> None:
-    """Remove the copy, unless it has records that `registry.db` lacks: then name it in the log."""
+    """Remove the copy, unless it has records that `registry.db` lacks: then name it in the log.
+
+    Nothing updates it, so after a rollback 0.21.0 would offer removed instances from it.
+    """
     path = directory / KEPT_NAME
     if not path.exists():
         return
@@ -40,7 +41,12 @@ def retire_copy(directory: Path, name: str, present: StoredState) -> None:
         file, content = RegistryFile.open(path)
         file.close()  # closing merges its log into the file
         if _dropped(content, present, name):
-            logger.warning("%s has records that a rollback dropped: open it with 0.21.0", path)
+            logger.warning(
+                "%s has records that %s lacks, as after a rollback: to restore them, start 0.21.0"
+                " on this directory and follow its log; otherwise delete the file",
+                path,
+                NAME,
+            )
         else:
             path.unlink()
 
@@ -75,7 +81,7 @@ def with_dropped(content: StoredState, name: str) -> StoredState:
         records = dict(dropped.records)
         if owner == name:
             records = {
-                key: last_renewed_at(key, value, dropped.epoch) for key, value in records.items()
+                key: _last_renewed_at(key, value, dropped.epoch) for key, value in records.items()
             }
         part = parts.get(owner, KeptPart(0, 0, {}))
         # The epoch of the unplaced keys is their age, and 0 means that it is unknown.
@@ -83,3 +89,13 @@ def with_dropped(content: StoredState, name: str) -> StoredState:
         parts[owner] = KeptPart(epoch, part.version, {**part.records, **records})
     parts.update(dict.fromkeys(marked_parts(content), KeptPart(0, 0, {})))
     return content._replace(parts=parts)
+
+
+def _last_renewed_at(key: str, value: bytes, time_ms: int) -> bytes:
+    """Return a record whose lease, if it has one, counts from this time or an earlier one."""
+    if family_of(key) == INSTANCES:
+        with suppress(RecordRefused, RecordUnknown):
+            record = decode_record(value)
+            if record.leased and not record.renewed_ms:
+                return encode_instance(parse_key(key, value), renewed(record, time_ms))
+    return value

@@ -110,6 +110,7 @@ class Machine:
             # The checkout may be in root's home directory.
             user += " --inh-caps +dac_read_search --ambient-caps +dac_read_search"
             environment = re.findall(r"Environment=(.*)", UNIT)
+            environment.append("GOSSAMER_TRUST_NETWORK=api")  # for the callers of `traffic` alone
             program = [*user.split(), "env", *environment, self.libraries, command]
             self.peer = self.host.peer("", *flags, program=program)
 
@@ -179,7 +180,6 @@ def deploy(lab, checkout, commands):
     settings = settings.replace("10.0.0.7", deployed[0].host.address)
     settings = settings.replace("10.0.0.8", deployed[1].host.address)
     settings += 'http = "0.0.0.0:8761"\ndns = "0.0.0.0:8600"\n'
-    settings += 'trust-network = "api"\n'  # for the test's callers
     (service,) = blocks("deploy.md", "3. Register your services")
     for machine in deployed:
         shutil.copy(root / "mesh.key", machine.root)

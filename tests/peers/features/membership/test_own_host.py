@@ -6,7 +6,8 @@ from virtual.whole_peers import PORT, alive, all_see, ids, open_town, until
 
 from gossamer.gossip import KeyRing
 from gossamer.peers import ConfigError, make_key, write_key_file
-from gossamer.peers.runtime.network._own_host import REFUSED_AT_ONCE
+from gossamer.peers.model import HostAddress
+from gossamer.peers.runtime.network._own_host import REFUSED_AT_ONCE, OwnHost
 from gossamer.peers.runtime.peer import _other_hosts
 from gossamer.simulations.network import MemoryHost
 
@@ -84,6 +85,24 @@ async def test_a_program_that_joins_the_open_peer_of_its_host_is_a_whole_member(
         await town.start(5, join=["10.0.0.1:7941"], **OPEN)
         await trio.sleep(30)
         assert alive(program) == 1
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "is_open"),
+    [
+        ("10.0.0.2", "10.0.0.1", False),
+        ("10.0.0.1", "10.0.0.2", False),
+        ("10.0.0.1", "10.0.0.3", True),
+    ],
+)
+async def test_a_member_at_a_former_or_new_address_is_local(before, now, is_open, autojump_clock):
+    async with open_town() as town:
+        peer, _ = [await town.start(number, **OPEN) for number in (1, 2)]
+        await until(lambda: alive(peer) == 2, 5)
+        addresses = [HostAddress("eth0", before)]
+        own_host = OwnHost(peer._life._endpoint, peer._gossip, lambda: addresses, print)
+        addresses[0] = HostAddress("eth0", now)
+        assert own_host.is_open is is_open
 
 
 @pytest.mark.parametrize("has_disk", [False, True])

@@ -22,7 +22,12 @@ VALUE = "x" * 100
 REST = 3.0
 
 REPLICATED, DURABLE, CAS = "replicated", "replicated, durable", "compare-and-set"
-QUERIES = {REPLICATED: "replicas=2", DURABLE: "replicas=2&durable=true", CAS: "cas=0"}
+QUERIES = {
+    "one replica": "replicas=1",
+    REPLICATED: "replicas=2",
+    DURABLE: "replicas=2&durable=true",
+    CAS: "cas=0",
+}
 
 
 def measure_meshes(side: Side, disk: Path | None) -> dict[str, float]:

@@ -15,6 +15,10 @@ from ._mass_return import (
     MASS_RETURN_PACE as MASS_RETURN_PACE,
 )
 from ._open_exchanges import SILENCE as SILENCE, Exchanges as Exchanges, explain as explain
-from ._push_pull import SyncContext as SyncContext, SyncExchange as SyncExchange
+from ._push_pull import (
+    OUTDATED as OUTDATED,
+    SyncContext as SyncContext,
+    SyncExchange as SyncExchange,
+)
 from ._questions import Answerer as Answerer, QuestionCall as QuestionCall, Questions as Questions
 from ._snapshots import UnfinishedSnapshots as UnfinishedSnapshots

@@ -14,7 +14,7 @@ from gossamer.gossip.state import OLDEST_RELEASE, Address, Member, format_addres
 from gossamer.gossip.util import BoundedMap, FairSlots, Signal, Speaker, compose, the_setting
 
 from ._first_copy import Share
-from ._push_pull import UNWELCOME, SyncContext, SyncExchange
+from ._push_pull import OUTDATED, UNWELCOME, SyncContext, SyncExchange
 
 # Slots for inbound exchanges: a few at a time, and a limited number of items from each host.
 
@@ -227,7 +227,7 @@ def explain(exchange: SyncExchange, reason: str, me: Speaker = Speaker.PEER) -> 
     """Return why an exchange failed, as the end of a sentence about the other peer."""
     refusal = exchange.refusal
     refused = exchange.refused
-    if exchange.is_outdated:
+    if reason == OUTDATED:
         return f"runs a release before {OLDEST_RELEASE}"
     if isinstance(refused, ForeignKey):
         return describe_key(refused.key_id, me, held=refused.held)

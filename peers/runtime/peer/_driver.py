@@ -225,7 +225,7 @@ class Driver:
         self._ahead = 0.0
         if boot_time is not None:
             self._ahead = max(boot_time() - trio.current_time() for _ in range(3))
-        self._quarantine = quarantine
+        self.quarantine = quarantine
         self._brake = brake or PauseSwitch()
         self._gossip = gossip
         self._wall = wall
@@ -328,7 +328,7 @@ class Driver:
     def metrics(self) -> Iterator[Metric]:
         """Return the numbers of streams by outcome, and of ticks."""
         yield from measured(DRIVER, self._counters)
-        yield from self._quarantine.metrics()
+        yield from self.quarantine.metrics()
 
     # After an interrupted turn, some followers have missed events. The caller of an action may go
     # on after the error, but this peer must not.

@@ -84,7 +84,6 @@ class Lifecycle:
         bridge: BridgePort | None = None,
     ) -> None:
         self.bridge = bridge
-        self.quarantine = quarantine
         self.supervisor = supervisor
         self._gossip = gossip
         self._endpoint = endpoint
@@ -161,6 +160,11 @@ class Lifecycle:
         """The seconds from `request_leave` until the peer stops, at most."""
         settings = self._gossip.config
         return _HAND_OVER + settings.leave_timeout + _LEAVE_SLACK + settings.drain
+
+    @property
+    def quarantine(self) -> Quarantine:
+        """What the driver has set aside after errors."""
+        return self._driver.quarantine
 
     @property
     def stuck(self) -> tuple[str, ...]:

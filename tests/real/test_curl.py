@@ -53,7 +53,8 @@ def test_curl_with_a_token_over_tls(tmp_path: Path) -> None:
             "it needs the scope register:payments"
             in curl(FIRST, "/v1/services/payments/instances/a", *put)[0]
         )
-        assert "use https://" in curl(FIRST, "/v1/info", scheme="http")[0]
+        assert curl(FIRST, "/v1/info", scheme="http")[1] == "200"
+        assert curl(SECOND, "/v1/info", scheme="http")[1] == "401"
 
         tokens.write_text(TOKENS.format(SECOND))
         peer.signal(signal.SIGHUP)

@@ -158,6 +158,7 @@ def add_token(path: str, name: str, scopes: Sequence[str]) -> str:
         if any(part.partition(":")[0].strip() in _SCOPES for part in scope.split(",")[1:]):
             raise BadInput("scopes", f"the scopes in {scope!r} need spaces in place of commas")
     token = secrets.token_hex(32)
+    Scopes(_scopes(list(scopes)))  # its errors need not name the entry
     _read(name, {"token": token, "scopes": list(scopes)})
     quote = partial(json.dumps, ensure_ascii=False)
     heading = name if re.fullmatch(r"[\w-]+", name, re.ASCII) else quote(name)

@@ -77,7 +77,7 @@ def test_a_token_file_keeps_its_text_mode_owner_and_link(text):
     ("text", "mode", "arguments", "says"),
     [
         (OLD, 0o600, "old all", "tokens.toml already has [old]"),
-        (OLD, 0o600, "ops raed", "there is no scope 'raed'; did you mean read"),
+        (OLD, 0o600, "ops raed", "Error: There is no scope 'raed'; did you mean read"),
         (OLD, 0o600, "ops register:a,register:b", "need spaces in place of commas"),
         (OLD, 0o600, "anonymous read", "for callers without a token"),
         (OLD, 0o600, "ops all --file missing/tokens.toml", "cannot be written (No such file"),

@@ -74,6 +74,6 @@ def _read_options(query: str) -> EngineOptions:
                     "containers",
                     f"containers has no option {option!r}: its URL takes explicit,"
                     " env-metadata=NAMES, no-env-metadata, network[=NAME] and address=HOST,"
-                    " joined by &",
+                    " joined by '&'",
                 )
     return options

@@ -22,7 +22,7 @@ from virtual.registry_bench import (
 )
 
 from gossamer.gossip import MeshLeft, TimeCorrected, TimeStepped
-from gossamer.peers.state.registry.entries import RemoteOpKind
+from gossamer.peers.state.registry.entries import Manner, RemoteOpKind
 
 KEPT_FOR, SETTLE = 100, 10
 DOWN = replace(OUT, status="DOWN")
@@ -271,17 +271,32 @@ def test_a_deregistration_does_not_turn_an_override_into_a_clear():
     bench.resume(OPS["override"])
     bench.put("a", record(**overridden(-40)))
     bench.put("b", removal(-30, "a"))
-    assert bench.remote_op() is None
+    assert bench.remote_op() == removal(-30, "a")
 
 
-@pytest.mark.xfail(
-    raises=AssertionError,
-    reason="The writer only withdraws its override, so this peer cannot tell that it has ended.",
-)
-def test_an_override_stays_ended_at_a_peer_that_missed_the_deregistration_and_the_owner():
+@pytest.mark.parametrize("is_cut_short", [False, True])
+def test_the_copy_of_a_deregistration_leaves_its_drain_to_its_writer(is_cut_short):
+    bench = _bench()
+    bench.resume(OPS["override"])
+    bench.put("a", record(**overridden(-40)))
+    ended = replace(removal(-30, "a"), written_ms=ms(0))
+    bench.put("b", replace(ended, tail=Manner(drain_ms=3000 * SETTLE).tail(None)))
+    bench.run(2 * SETTLE)
+    assert bench.shown().status == "OUT_OF_SERVICE"
+    assert bench.remote_op() == OPS["override"]
+    if is_cut_short:
+        bench.put("b", ended)
+    else:
+        bench.run(SETTLE + 1)
+    assert bench.shown() is None
+    assert bench.remote_op() == ended
+
+
+@pytest.mark.parametrize("adopted", [overridden(-40), {}], ids=["adopted", "pending"])
+def test_an_override_stays_ended_at_a_peer_that_missed_the_deregistration_and_the_owner(adopted):
     writer, third = _bench(), _bench()
     writer.resume(OPS["override"])
-    writer.put("a", record(**overridden(-40)))
+    writer.put("a", record(**adopted))
     writer.put("b", removal(-30, "a"))
     third.put("b", OPS["override"])
     if update := writer.remote_op():

@@ -390,8 +390,10 @@ class Changing(Protocol):
     ) -> None:
         """Report the result of a check with a `ttl`: `passing`, `warning` or `critical`.
 
-        Only the peer at which the instance is registered accepts it. Raises `BadInput`, `NotFound`,
-        or `Unavailable` if the peer is leaving.
+        Only a peer at which the instance is registered accepts it.
+        Raises `NotFound` if the service must register again, as after a registration of its id at
+        another address; `IdTaken` if a newer service has the id, so that this one is on standby;
+        `BadInput`; or `Unavailable` if the peer is leaving.
         """
         ...
 

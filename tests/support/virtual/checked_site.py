@@ -34,6 +34,7 @@ class Site:
         self.server = QueueingServer(town, ADDRESS)
         self.server.delay = lambda: 0.2
         self.peers, self.packages, self.seen = {}, {}, set()
+        self._agents = {}
         self.wakeups = 0
         self.reports_to = None
 
@@ -78,6 +79,20 @@ class Site:
 
     def consul(self, number):
         return open_client(self.peers[number], package=self.packages[number])
+
+    async def agent(self, number):
+        """Return a new client of a peer's Consul API, which is served until that peer leaves."""
+        peer = self.peers[number]
+
+        async def serve(task_status):
+            async with self.consul(number) as client:
+                task_status.started(client)
+                await peer.left()
+
+        if peer not in self._agents:
+            self._agents[peer] = await self.nursery.start(serve)
+            await trio.sleep(0.2)
+        return self._agents[peer].another()
 
     async def use_consul(self, steps):
         """Send requests such as `register 1, pass 2`; each must succeed."""

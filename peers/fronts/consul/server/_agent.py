@@ -212,6 +212,7 @@ class Agent:
             self._of_node.report(check, status, output)
             return
         found, name = self._ids.find_reported(request.namespace, request.parameters["id"])
+        self._own.namesakes.check_report(found)
         self._catalog.report_check(found.service, found.id, name, status, output=output)
 
     def show_health(self, request: Request) -> Steps:

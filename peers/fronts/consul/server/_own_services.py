@@ -37,6 +37,7 @@ from gossamer.peers.system.http import HttpError
 from ._documents import check_id, service_id
 from ._local_id_index import OWN_MOST, IdIndex, peer_marks
 from ._mapping import SentCheck, SentService, is_from_client, unpack
+from ._namesakes import Namesakes
 from ._nodes import Nodes, OwnRegistry
 
 _log = logging.getLogger("gossamer.http")
@@ -49,6 +50,7 @@ class OwnServices:
         self._registry = registry
         self._nodes = nodes
         self._ids = ids
+        self.namesakes = Namesakes(nodes)
         self._mark, self._second_mark = peer_marks(nodes.own)
         # By service and id in the registry: the last registration with all checks, since a client
         # can add and remove single ones.
@@ -62,7 +64,8 @@ class OwnServices:
         """Return a service with the id that it has, or gets, in the registry."""
         service, usual = one_name(sent.fields.full_name), one_name(str(sent.fields.id))
         holder = self._ids.recall(sent.fields.namespace or "", sent.id)
-        if holder is not None and holder.service == service and is_form_of(holder.id, usual):
+        is_held = holder is not None and holder.service == service and is_form_of(holder.id, usual)
+        if holder is not None and is_held and (holder.port or "none") == sent.fields.port:
             return _with_id(sent, holder.id)
         ids, address = [usual], sent.fields.address
         if address is not None and not is_local(str(address)):
@@ -70,6 +73,9 @@ class OwnServices:
             ids.append(longer_id(usual, str(sent.fields.port), sent.id))
         holders = {each: self._nodes.find_instance(service, each) for each in ids}
         same = (name for name, each in holders.items() if each and self._is_same(each, sent))
+        if holder is not None and is_held:
+            # It may have its new port at another peer already.
+            return _with_id(sent, next((name for name in same if name != holder.id), holder.id))
         free = (name for name, each in holders.items() if each is None)
         found = next(same, None) or next(free, None)
         return _with_id(sent, found or longer_id(usual, self._nodes.own, sent.id))
@@ -103,6 +109,7 @@ class OwnServices:
             if is_sent and unpack(each.foreign).keys().isdisjoint(("home", "node", "peer")):
                 self._exposed.keep((each.service, each.id), None)
                 self._ids.keep_free_ids(each)
+                self.namesakes.note_restored(each)
             yield
 
     def is_exposed(self, service: str, id: str) -> bool:
@@ -158,6 +165,7 @@ class OwnServices:
                 catalog.deregister(each.service, each.id, owner=each.owner)
         place = instance.service, instance.id
         self._sent.keep(place, sent)
+        self.namesakes.note_registered(instance, self._registry.condition().time)
         if address is not None:
             self._exposed.keep(place, None)
         self._ids.keep(instance, (each.id for each in sent.checks))

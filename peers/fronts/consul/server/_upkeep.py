@@ -30,7 +30,7 @@ _SLICE = 50
 async def keep_up(
     registry: OwnRegistry, nodes: Nodes, own: OwnServices, checks: NodeChecks
 ) -> None:
-    """Apply the checks of nodes, and move hidden instances to longer ids, until the peer stops."""
+    """Apply the checks of nodes, and follow other peers' use of ids, until the peer stops."""
     async with trio.open_nursery() as nursery:
         await _follow(registry, nodes, own, checks, nursery)
 
@@ -57,7 +57,9 @@ async def _follow(
     registry: OwnRegistry, nodes: Nodes, own: OwnServices, checks: NodeChecks, nursery: trio.Nursery
 ) -> None:
     def concerns(service: str, each: InstanceOutline) -> bool:
-        return each.owner == nodes.own or own.is_exposed(service, each.id)
+        if each.owner == nodes.own or own.is_exposed(service, each.id):
+            return True
+        return own.namesakes.may_concern(service, each.id)
 
     failing = loaded_for = None
     watch = registry.watch_names()
@@ -88,6 +90,7 @@ async def _follow(
                 for number, each in enumerate(found, 1):
                     if each.owner != nodes.own:
                         own.give_way(each)
+                        own.namesakes.note_shown(each)
                     elif failing or each.override is not None:
                         # An operator may have changed it since the lookup.
                         checks.apply(nodes.find_instance(service, each.id) or each)

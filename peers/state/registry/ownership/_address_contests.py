@@ -1,4 +1,4 @@
-"""Heartbeats for an id that holds leases at several addresses.
+"""Heartbeats and reports of TTL checks for an id that is registered at several addresses.
 
 A heartbeat names only the service and the id. After a registration at another address, it may come
 from the new process, or from the old one if that still runs. So it gets `NotFound` instead of
@@ -21,6 +21,9 @@ Only the older process can become a standby, so two processes cannot take the id
 A process is as old as the first of its registrations whose leases followed without a gap; a
 standby whose lease has expired keeps its age until the newer process has registered again.
 
+A TTL check is a lease here, and its report is a heartbeat. Its record outlives its expiry, as
+`DOWN`. A report counts only for its peer's own record, so only that record's standing refuses it.
+
 Example: docs/explanation/rules-by-example.md#two-leases
 """
 
@@ -29,7 +32,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from gossamer.gossip import RecordTooLarge
-from gossamer.peers.model import MOMENT_MOST, NotFound, format_address
+from gossamer.peers.model import MOMENT_MOST, OWN_SOURCES, NotFound, format_address
 from gossamer.peers.state.records import (
     InstanceKey,
     Place,
@@ -38,7 +41,13 @@ from gossamer.peers.state.records import (
     with_standing,
     written_at,
 )
-from gossamer.peers.state.registry.entries import Entry, InstanceTombstones, shown_until
+from gossamer.peers.state.registry.entries import (
+    Entry,
+    InstanceTombstones,
+    has_expired_check,
+    runs_checks,
+    shown_until,
+)
 from gossamer.peers.state.registry.view import RegistryView
 
 from ._own_records import OwnRecords
@@ -57,11 +66,21 @@ class AddressContests:
         self._tombstones = tombstones
         self._view = view
         self._own = own
+        # The own instances with TTL checks; a record does not tell the kinds of its checks.
+        self._reported = set[InstanceKey]()
+
+    def expect_reports(self, subject: InstanceKey, *, are_expected: bool) -> None:
+        """Note whether this peer has an instance, and runs a TTL check of it."""
+        if not are_expected:
+            self._reported.discard(subject)
+        elif subject not in self._reported and subject in self._own:
+            self._reported.add(subject)
+            self._view.touched[subject] = None  # a restored record may have a rival already
 
     def review(self, subject: InstanceKey, entry: Entry, now: float) -> None:
-        """Update the standing of an own leased record."""
+        """Update the standing of an own record that its service renews."""
         mine = entry.records[self._me]
-        if not mine.leased:
+        if not self._is_renewed(subject, mine):
             return
         standing = self._standing(subject, entry, mine)
         if not standing and self._follow_standby(subject, entry, mine):
@@ -70,8 +89,16 @@ class AddressContests:
 
     def check_heartbeat(self, subject: InstanceKey, now: float) -> None:
         """Raise `NotFound` if a heartbeat might renew the record of another process."""
-        if not self.is_ambiguous(subject, now):
-            return
+        if self.is_ambiguous(subject, now):
+            self._refuse(subject, "heartbeat", now)
+
+    def check_report(self, subject: InstanceKey, now: float) -> None:
+        """Raise `NotFound` if a report might count for the record of another process."""
+        mine = self._own.get(subject)
+        if mine is not None and mine.standing_at(self._me) and self.is_ambiguous(subject, now):
+            self._refuse(subject, "report", now)
+
+    def _refuse(self, subject: InstanceKey, what: str, now: float) -> None:
         if subject in self._own:
             self._own.provenance.set(subject, refused_at=now)
         entry = self._view.entry(subject)
@@ -79,7 +106,7 @@ class AddressContests:
         places = ", ".join(sorted({format_address(record.place) for record in records}))
         raise NotFound(
             f"instance {subject[1]!r} of {subject[0]!r} was registered at several addresses, and a"
-            f" heartbeat does not say which one is meant (known: {places}): register it again",
+            f" {what} does not say which one is meant (known: {places}): register it again",
             field="id",
         )
 
@@ -96,18 +123,18 @@ class AddressContests:
         if (shown := self._shown(subject, entry)) is None:
             return False
         owner, record = shown
-        if self.is_superseded(entry, owner):
+        if self.is_superseded(subject, entry, owner):
             return True
         return record.leased and any(
             _is_older(record, rival) or not self._view.is_here(owner)
-            for rival in self._running(entry, now)
+            for rival in self._running(subject, entry, now)
             if rival.place != record.place
         )
 
-    def is_superseded(self, entry: Entry, owner: str) -> bool:
+    def is_superseded(self, subject: InstanceKey, entry: Entry, owner: str) -> bool:
         """Whether a lease at another address has followed an owner's record."""
         record = entry.records[owner]
-        rivals = _later_rivals(entry, record.place, record.stamp)
+        rivals = self._later_rivals(subject, entry, record.place, record.stamp)
         return bool(record.standing_at(owner)) or any(rivals)
 
     def confirm_standby(self, subject: InstanceKey, record: Record, now: float) -> bool:
@@ -124,9 +151,9 @@ class AddressContests:
     def publish(self, subject: InstanceKey, record: Record, now: float) -> None:
         """Publish a new registration, with the age and the standing of its process."""
         entry = self._view.entry(subject)
-        if entry is not None and record.leased:
+        if entry is not None and self._is_renewed(subject, record):
             record = replace(record, registered_ms=self._age(subject, entry, record, now))
-            if self._may_hide_newer(entry, record):
+            if self._may_hide_newer(subject, entry, record):
                 with suppress(RecordTooLarge):
                     record = with_standing(record, Standing.OUTDATED, self._me)
         self._own.publish(subject, record, now)
@@ -137,12 +164,15 @@ class AddressContests:
         entry = self._view.entry(subject)
         if entry is None or entry.alone is not None:
             return  # the usual case
-        if any(other.place != record.place for other in self._running(entry, now)):
+        rivals = list(self._running(subject, entry, now))
+        if runs_checks(record):  # their kinds are not known before they start
+            rivals += filter(runs_checks, entry.records.values())
+        if any(other.place != record.place for other in rivals):
             self._own.provenance.set(subject, knows_rival=True)
 
     def _age(self, subject: InstanceKey, entry: Entry, record: Record, now: float) -> int:
         """Return when the process of a new record first registered, whatever the clocks say."""
-        running = list(self._running(entry, now))
+        running = list(self._running(subject, entry, now))
         if same := [other.registered_ms for other in running if other.place == record.place]:
             return min(same)
         expired = self._tombstones.withdrawal(subject, record.place)
@@ -152,10 +182,10 @@ class AddressContests:
         bounds = (max(rival.registered_ms + 1, written_at(rival.stamp)) for rival in running)
         return min(max([record.registered_ms, *bounds]), MOMENT_MOST)
 
-    def _may_hide_newer(self, entry: Entry, record: Record) -> bool:
+    def _may_hide_newer(self, subject: InstanceKey, entry: Entry, record: Record) -> bool:
         """Whether a registration replaces the last trace of a newer process that may still run."""
         before = entry.records.get(self._me)
-        if before is None or not before.leased:
+        if before is None or not self._is_renewed(subject, before) or _has_lapsed(before):
             return False
         if before.place == record.place:
             return before.standing_at(self._me) is Standing.STANDBY
@@ -169,7 +199,7 @@ class AddressContests:
             record
             for name, record in entry.records.items()
             if record.standing_at(name) is Standing.STANDBY and record.place != mine.place
-            if self._view.is_here(name) and not entry.has_ended(record)
+            if self._view.is_here(name) and not (entry.has_ended(record) or _has_lapsed(record))
         ]
         known = self._own.provenance[subject]
         if standbys:
@@ -201,7 +231,7 @@ class AddressContests:
         latest = max(same, key=lambda name: same[name].stamp, default=self._me)
         stated = max(entry.records[latest].stamp, self._own.provenance[subject].repeated)
         standing = mine.standing_at(self._me)
-        if rivals := list(_later_rivals(entry, mine.place, stated)):
+        if rivals := list(self._later_rivals(subject, entry, mine.place, stated)):
             both_run = all(
                 _is_older(mine, rival) and rival.registered_ms < written_at(stated)
                 for rival in rivals
@@ -235,26 +265,43 @@ class AddressContests:
         if (shown := self._shown(subject, entry)) is None:
             return False
         owner, record = shown
+        if _has_lapsed(record):
+            return False
         # A peer that was cut off knows no age, so any record of that process may have the true one.
         theirs = [other for other in entry.records.values() if other.place == record.place]
         is_newer = record.place != mine.place and all(_is_older(mine, other) for other in theirs)
         return is_newer and record.stamp > mine.stamp and self._view.is_here(owner)
 
-    def _running(self, entry: Entry, now: float) -> Iterator[Record]:
-        """Yield the leased records that have not ended, including those that lookups hide."""
+    def _running(self, subject: InstanceKey, entry: Entry, now: float) -> Iterator[Record]:
+        """Yield the renewed records that have not ended, including those that lookups hide."""
         for name, record in entry.records.items():
             owner = self._view.owner(name)
-            is_live = record.leased and not entry.has_ended(record)
+            is_over = entry.has_ended(record) or _has_lapsed(record)
+            is_live = self._is_renewed(subject, record) and not is_over
             if is_live and owner is not None and now < shown_until(owner, record):
                 yield record
 
+    def _later_rivals(
+        self, subject: InstanceKey, entry: Entry, place: Place, stamp: int
+    ) -> Iterator[Record]:
+        """Yield the later renewed records at other addresses, even if their leases are over."""
+        for record in entry.records.values():
+            is_later = record.place != place and record.stamp > stamp
+            if is_later and self._is_renewed(subject, record) and not entry.is_deregistered(record):
+                yield record
 
-def _later_rivals(entry: Entry, place: Place, stamp: int) -> Iterator[Record]:
-    """Yield the later leased records at other addresses, even if their leases are over."""
-    for record in entry.records.values():
-        is_rival = record.leased and record.place != place and record.stamp > stamp
-        if is_rival and not entry.is_deregistered(record):
-            yield record
+    def _is_renewed(self, subject: InstanceKey, record: Record) -> bool:
+        """Whether a record's service may send heartbeats or reports, and can register again."""
+        if record.leased:
+            return True
+        if subject not in self._reported or not runs_checks(record):
+            return False
+        return record.source == "process" or record.source not in OWN_SOURCES
+
+
+def _has_lapsed(record: Record) -> bool:
+    """Whether a record has outlived the TTL check that stands for its lease."""
+    return not record.leased and has_expired_check(record)
 
 
 def _is_latest_outdated(entry: Entry) -> bool:

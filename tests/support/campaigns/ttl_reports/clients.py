@@ -14,10 +14,10 @@ _PAUSE = 0.3
 
 class _NativeApi:
     @staticmethod
-    async def register(host, service, address, checks):
+    async def register(host, service, address, port, checks):
         probe = {"http": "/", "interval": 1, "rise": 1, "fall": 1}
         defined = [{"name": name, **({"ttl": ttl} if ttl else probe)} for name, ttl in checks]
-        fields = {"service": service, "id": service, "address": address, "port": PORT}
+        fields = {"service": service, "id": service, "address": address, "port": port}
         registration = host.module("peers.model").Registration
         host.peer.register_or_replace(registration(**fields, source="http", checks=defined))
 
@@ -32,13 +32,13 @@ class _NativeApi:
 
 class _ConsulApi:
     @staticmethod
-    async def register(host, service, address, checks):
+    async def register(host, service, address, port, checks):
         probe = {"HTTP": f"http://{address}:{PORT}/", "Interval": "1s"}
         defined = [
             {"CheckID": f"{service}-{name}", **({"TTL": f"{ttl}s"} if ttl else probe)}
             for name, ttl in checks
         ]
-        fields = {"Name": service, "Address": address, "Port": PORT, "Checks": defined}
+        fields = {"Name": service, "Address": address, "Port": port, "Checks": defined}
         assert await _put(host, "agent/service/register", fields)
 
     @staticmethod
@@ -62,6 +62,7 @@ class Client:
         self._rng = Random(f"{seed} {plan.service}")
         self._api = _NativeApi if plan.api == "native" else _ConsulApi
         self._server = QueueingServer(town, f"10.9.0.{int(plan.service[1:]) + 1}")
+        self.place = self._server.ip, PORT
         self._peers, self._checks = list(plan.peers), list(plan.checks)
 
     async def run(self):
@@ -69,7 +70,11 @@ class Client:
             await self._server.start(nursery)
             await self._start(self._checks, self._peers)
             release, due = self.plan.release, dict.fromkeys(self._checks, 0.0)
+            move = self.plan.move
             for tick in count():
+                if move and self._clock() >= move.at:
+                    await self._move(move.change)
+                    move, due = None, {}
                 if release and self._clock() >= release.at:
                     await self._deploy(release.check)
                     release = None
@@ -100,9 +105,15 @@ class Client:
             self._peers = [*self._peers[1:], self._peers[0]]
             await self._start([check], self._choose_peers())
 
+    async def _move(self, change):
+        """Register at the last of its peers; all checks then report at the usual ones."""
+        address, port = self.place
+        self.place = (address, port + 1) if change == "port" else (f"10.8{address[4:]}", port)
+        reachable = [number for number in self._peers if self._hosts[number].is_reachable]
+        await self._start(self._checks, reachable[-1:])
+
     async def _register(self, number):
-        service, address = self.plan.service, self._server.ip
-        await self._api.register(self._hosts[number], service, address, self._checks)
+        await self._api.register(self._hosts[number], self.plan.service, *self.place, self._checks)
 
     def _is_passing(self, check):
         now = self._clock()

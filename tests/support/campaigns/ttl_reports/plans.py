@@ -1,6 +1,6 @@
 """What a seed means. Times are seconds since the start of a run, and peers are numbers."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 from typing import NamedTuple
 
@@ -32,6 +32,13 @@ class Release(NamedTuple):
     check: Check
 
 
+class Move(NamedTuple):
+    """A restart with another `address` or `port`, which registers at only one peer."""
+
+    at: float
+    change: str
+
+
 class Fault(NamedTuple):
     period: Period
     peer: int
@@ -51,6 +58,7 @@ class ClientPlan:
     """When it reports a check as critical."""
     dead: Period
     release: Release | None
+    move: Move | None = None
 
 
 @dataclass(frozen=True)
@@ -70,6 +78,7 @@ def plan_of(seed):
     clients = tuple(_client(rng, f"s{number}", *pair) for number, pair in enumerate(pairs))
     faults = tuple(_fault(rng, kind, start) for start in (20, 65) if kind != "none")
     older = rng.sample(SERVERS, rng.randint(1, 2)) + [READER] * (rng.random() < 0.5)
+    clients = tuple(replace(client, move=_move(rng, client)) for client in clients)
     return Plan(seed, kind, faults, clients, frozenset(older))
 
 
@@ -91,6 +100,14 @@ def _client(rng, service, api, habit):
         release = Release(at, checks[0]._replace(ttl=rng.choice(ttls)))
     peers = tuple(rng.sample(SERVERS, rng.randint(2, 3)))
     return ClientPlan(service, api, habit, peers, checks, failing, dead, release)
+
+
+def _move(rng, client):
+    at = rng.uniform(WARM_UP, DURATION - 40)
+    if client.release or at in client.dead or rng.random() < 0.3:
+        return None
+    # For Consul, one id at two addresses and agents is two instances.
+    return Move(at, rng.choice(("address", "port") if client.api == "native" else ("port",)))
 
 
 def _period(rng, longest):

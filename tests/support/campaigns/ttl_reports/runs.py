@@ -1,7 +1,8 @@
 """Plays a plan, and counts where the reader differs from the central server.
 
 A status is false once the server has not had it for `_TOLERANCE`. A missing instance counts as
-`DOWN`. While a partition hides a latest report from the reader, no mesh can know the status, and
+`DOWN`, and one that is `UP` at a former address or port is a false `UP`.
+While a partition hides a latest report from the reader, no mesh can know the status, and
 that time does not count.
 """
 
@@ -71,10 +72,12 @@ async def _judge(clients, hosts, clock, counts):
     while clock() < DURATION:
         for client, recent in zip(clients, expected, strict=True):
             is_hidden = any(hosts[n].is_cut_off and client.central.depends_on(n) for n in SERVERS)
-            recent.append(None if is_hidden else client.central.is_up(clock()))
-            is_up = bool(hosts[READER].peer.lookup(client.plan.service))
-            if set(recent) == {not is_up}:
-                counts[client.plan]["false UP" if is_up else "false DOWN"] += _STEP
+            places = {client.place} if client.central.is_up(clock()) else set()
+            recent.append(None if is_hidden else places)
+            found = hosts[READER].peer.lookup(client.plan.service)
+            shown = {(instance.address, instance.port) for instance in found}
+            if shown != places and all(each == places for each in recent):
+                counts[client.plan]["false UP" if shown else "false DOWN"] += _STEP
         await trio.sleep(_STEP)
 
 

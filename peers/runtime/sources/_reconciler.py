@@ -6,6 +6,8 @@ without a change, since other peers may have ended an instance that is still on 
 
 The source decides all fields of an instance. Only if it does not know the status, the service's
 own reports stay. Overrides of operators always stay, as for every other registration.
+
+If an offer is refused, its earlier registration stays, unless that would run without a check.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -18,6 +20,7 @@ import trio
 from gossamer.gossip import compose
 from gossamer.peers.inputs import REGISTERED_FIELDS
 from gossamer.peers.model import (
+    BadInput,
     FailingComponent,
     GossamerError,
     Instance,
@@ -101,6 +104,8 @@ class SourceInstance(NamedTuple):
     """Why it has this status."""
     problem: GossamerError | None = None
     """Why the source cannot offer it; the log has the reason, and it counts as refused."""
+    check_count: int = 0
+    """How many checks it has, if the `problem` is that some of them cannot be read."""
 
     @property
     def key(self) -> OfferKey:
@@ -256,10 +261,19 @@ class Reconciler:
         before, self._held = self._held, {}
         refused, self._refused = self._refused, {}
         spared: set[Subject] = set()
+        # Those whose ids the registry has chosen, by service and port.
+        unnamed = {(e.service, e.port): e for e in present.values() if e.id.endswith(f"-{e.port}")}
         for offer in offers:
             held = before.get(offer.key)
             subject = offer.subject if held is None else held.subject
             instance = present.get(subject)
+            earlier = instance if subject[1] else unnamed.get((subject[0], offer.key[2]))
+            if earlier is not None:
+                subject = earlier.service, earlier.id
+            is_in_doubt = held is None and not is_complete and may_be_unread(subject)
+            if is_in_doubt and earlier is not None and _has_more_checks(earlier, offer):
+                spared.add(subject)  # an unreadable part may have the other checks
+                continue
             try:
                 held = await self._reconcile_instance(offer, held, instance)
             except Exception as error:
@@ -267,13 +281,10 @@ class Reconciler:
                     raise
                 # The earlier registration stays, also from an earlier life of the peer.
                 spared.add(subject)
-                is_refusal = isinstance(error, GossamerError)
-                why = (
-                    compose(error) if is_refusal else f"a bug in gossamer, {describe_fault(error)}"
-                )
-                self._refused[offer.key] = why
-                if refused.get(offer.key) != why:
-                    self._complain(offer, why)
+                if earlier is not None and _lacks_refused_check(earlier, offer, error):
+                    await self._end(earlier, failed=True)
+                    held = None
+                self._note_refusal(offer, error, refused.get(offer.key))
             if held is not None:
                 self._held[offer.key] = held
             await self._take_turns(LOOKED_AT)
@@ -285,6 +296,13 @@ class Reconciler:
         for subject in (present.keys() & mine) - kept:
             await self._end(present[subject], failed=subject in failed)
         self._note_trouble()
+
+    def _note_refusal(self, offer: SourceInstance, error: Exception, before: str | None) -> None:
+        is_refusal = isinstance(error, GossamerError)
+        why = compose(error) if is_refusal else f"a bug in gossamer, {describe_fault(error)}"
+        self._refused[offer.key] = why
+        if why != before:
+            self._complain(offer, why)
 
     async def _reconcile_instance(
         self, offer: SourceInstance, held: Held | None, instance: Instance | None
@@ -359,6 +377,16 @@ class Reconciler:
             name or "an instance", service, self._source, why,
             extra=extra,
         )  # fmt: skip
+
+
+def _has_more_checks(instance: Instance, offer: SourceInstance) -> bool:
+    return offer.problem is None and len(instance.checks) > len(offer.registration.checks or ())
+
+
+def _lacks_refused_check(instance: Instance, offer: SourceInstance, error: Exception) -> bool:
+    is_about_checks = isinstance(error, BadInput) and (error.field or "").startswith("checks")
+    offered = len(offer.registration.checks or ()) if is_about_checks else 0
+    return len(instance.checks) < (offer.check_count or offered)
 
 
 def _reported_status(instance: Instance) -> InstanceStatus | None:

@@ -15,13 +15,13 @@ from gossamer.peers.runtime.access import Authenticator
 class Client:
     """Sends requests to one peer, over one connection."""
 
-    def __init__(self, lab: HttpLab) -> None:
+    def __init__(self, lab: HttpLab, address: str = "") -> None:
         self._lab = lab
-        self.wire: Wire = lab.connect()
+        self.wire: Wire = lab.connect(address=address)
 
-    def another(self) -> "Client":
-        """Return a client with a connection of its own."""
-        return Client(self._lab)
+    def another(self, address: str = "") -> "Client":
+        """Return a client with a connection of its own, which comes from `address`."""
+        return Client(self._lab, address)
 
     async def get(self, path: str, **headers: str) -> Reply:
         return await self.wire.get(f"/v1/{path}", **headers)

@@ -80,7 +80,7 @@ class Site:
     def consul(self, number):
         return open_client(self.peers[number], package=self.packages[number])
 
-    async def agent(self, number):
+    async def agent(self, number, address=""):
         """Return a new client of a peer's Consul API, which is served until that peer leaves."""
         peer = self.peers[number]
 
@@ -92,7 +92,7 @@ class Site:
         if peer not in self._agents:
             self._agents[peer] = await self.nursery.start(serve)
             await trio.sleep(0.2)
-        return self._agents[peer].another()
+        return self._agents[peer].another(address)
 
     async def use_consul(self, steps):
         """Send requests such as `register 1, pass 2`; each must succeed."""

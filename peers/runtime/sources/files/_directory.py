@@ -3,29 +3,31 @@
 A file counts when it was the same twice, a second apart. So half-written files are not read, and a
 file that is removed and written again does not end its services.
 If a file is damaged, empty or cannot be read, its services stay as they were.
+_file_set.py joins the files; a change waits one more look for those that were written with it.
 """
 
 import re
 from codecs import BOM_UTF8
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import cast
+from typing import Any, TypeVar, cast
 
 import trio
 
 from gossamer.gossip import compose, the_setting
-from gossamer.peers.model import ConfigError, FailingComponent, Registration, one_name
+from gossamer.peers.model import ConfigError, FailingComponent, Registration
 from gossamer.peers.model.api import Catalog, Metric
 from gossamer.peers.runtime.sources import Reconciler, SourceInstance
 from gossamer.peers.system.files import read_file
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import FileThreads, describe_fault, ends_peer, name_some
 
-from ._consul import with_unique_ids
+from ._consul import definitions_of, with_unique_ids
+from ._file_set import FileDefinitions, FileSet
 from ._host_ids import HostCatalog, HostIds
-from ._reading import SIZE_MOST, parse_services, read_services
+from ._reading import SIZE_MOST, FileContent, parse_file, read_services
 
 FILES_MOST = 1024
 """The largest number of files of one directory."""
@@ -43,6 +45,7 @@ _TEMPORARY = re.compile(
     re.DOTALL | re.IGNORECASE,
 )
 
+_T = TypeVar("_T")
 _Stamp = tuple[int, ...] | None
 # Of a file that must be read again, although it may be the same.
 _UNREAD: _Stamp = ()
@@ -55,11 +58,18 @@ class _File:
     seen: _Stamp = None
     read: _Stamp = None
     """The stamp at the last reading; it differs from `seen` until the file has settled."""
-    services: tuple[Registration, ...] | None = None
-    """None if the file was never valid."""
+    defined: FileDefinitions = field(default_factory=FileDefinitions)
     trouble: str | None = None
     """Why it cannot be read now."""
     is_empty: bool = False
+
+    @property
+    def was_valid(self) -> bool:
+        return self.defined.valid is not None
+
+    @property
+    def is_settling(self) -> bool:
+        return self.read not in (self.seen, _UNREAD)
 
 
 class FileSource:
@@ -83,7 +93,7 @@ class FileSource:
         self._reconciler: Reconciler | None = None
         self._hurry = trio.Event()
         self._next_look = trio.Event()
-        self._doubles: list[str] = []
+        self._conflicts: list[str] = []
         self._complaints: dict[str, None] = {}
         if file is not None:
             read_services(file, alone=False)
@@ -105,24 +115,30 @@ class FileSource:
         )
         async with trio.open_nursery() as nursery:
             await self._look(settled=True)
-            services = self._collect()
+            offers = await self._collect()
             reconciler.lack(self._troubles())
             await nursery.start(reconciler.serve)
-            await _await_mesh(catalog, reconciler, ids, services)
-            await ids.define(services)
-            self._offer(reconciler, ids.registrations())
+            await _await_mesh(catalog, reconciler, ids, offers)
+            await ids.define([offer.registration for offer in offers])
+            self._offer(reconciler, _with_ids(offers, ids))
             await reconciler.settle()
             self.is_ready = True
             task_status.started()
+            is_due = False
             while True:
                 with trio.move_on_after(_LOOK_EVERY):
                     await self._hurry.wait()
                 is_hurried, self._hurry = self._hurry.is_set(), trio.Event()
                 this_look, self._next_look = self._next_look, trio.Event()
-                if has_changed := await self._look(settled=is_hurried):
-                    await ids.define(self._collect())
-                if has_changed or await ids.review():
-                    self._offer(reconciler, ids.registrations())
+                has_changed = await self._look(settled=is_hurried)
+                has_waited, is_due = is_due, is_due or has_changed
+                is_settling = any(file.is_settling for file in self._files.values())
+                if is_due and (has_waited or not is_settling):
+                    offers, is_due = await self._collect(), False
+                    await ids.define([offer.registration for offer in offers])
+                    self._offer(reconciler, _with_ids(offers, ids))
+                elif not is_due and await ids.review():
+                    self._offer(reconciler, _with_ids(offers, ids))
                 reconciler.lack(self._troubles())
                 this_look.set()
 
@@ -144,12 +160,15 @@ class FileSource:
         """Read all files without registering anything, and return the problems."""
         self._threads = threads
         await self._look(settled=True)
-        list(self._services())  # finds the duplicates
+        await self._collect()  # finds the conflicts
         for sentence in self.ignored():
             self._complain_once(sentence)
         problems = list(self._troubles())
         for path, file in self._files.items():
-            checks = (check for service in file.services or () for check in service.checks or ())
+            checks: list[Any] = [
+                check for service in file.defined.services for check in service.checks or ()
+            ]
+            checks += definitions_of(file.defined.checks)
             if not allow_scripts and any("script" in check for check in checks):
                 problems.append(
                     compose(
@@ -197,15 +216,17 @@ class FileSource:
         return has_changed
 
     async def _read(self, path: Path, file: _File) -> bool:
-        """Read a file; return whether it is valid."""
-        is_alone = path != self._file
+        """Read a file; return whether its definitions may have changed."""
         try:
             data = await self._threads.run(str(path), partial(read_file, path, SIZE_MOST))
-            if len(data) > _SMALL:
-                services = await trio.to_thread.run_sync(_parse, path, data, is_alone, self._peer)
-            else:
-                await trio.lowlevel.checkpoint()  # a thousand small files take 0.2 s
-                services = _parse(path, data, is_alone, self._peer)
+            try:
+                content = await _run(
+                    partial(parse_file, alone=path != self._file, peer=self._peer), path, data
+                )
+            except ConfigError as error:
+                self._refuse(path, file, str(error))
+                await _run(partial(file.defined.note_refused, peer=self._peer), path, data)
+                return True
         except OSError as error:
             self._refuse(path, file, f"{path} cannot be read: {error.strerror}")
             file.read = _UNREAD  # try again with the next look
@@ -213,27 +234,30 @@ class FileSource:
         except Exception as error:
             if ends_peer(error):
                 raise
-            if isinstance(error, ConfigError):
-                self._refuse(path, file, str(error))
-            else:
-                why = f"a bug in gossamer: {path} cannot be read, {describe_fault(error)}"
-                self._refuse(path, file, why)
+            why = f"a bug in gossamer: {path} cannot be read, {describe_fault(error)}"
+            self._refuse(path, file, why)
             return False
         file.is_empty = not data.removeprefix(BOM_UTF8).strip()
+        return self._accept(path, file, content)
+
+    def _accept(self, path: Path, file: _File, content: FileContent) -> bool:
+        """Take the content of a valid file, unless it is empty; return whether it counts."""
+        is_alone = path != self._file
         # A full disk or a failed template leaves an empty file, so that is no decision.
-        if file.is_empty and file.services:
+        if file.is_empty and file.defined.services:
             self._refuse(path, file, _describe_empty(path))
             return False
-        if file.is_empty and is_alone and file.services is None:
+        if file.is_empty and is_alone and not file.was_valid:
             file.trouble = None  # it may have had services in an earlier run; see `_troubles`
             self._complain_once(f"{path} defines no service")
             return False
-        if file.services is not None or file.trouble:
+        if file.was_valid or file.trouble:
             what = path if is_alone else f"the [[service]] tables of {path}"
-            logger.info("reloaded %s: %d services", what, len(services), extra=self._extra(path))
-        elif is_alone and not services:
+            count = len(content.services)
+            logger.info("reloaded %s: %d services", what, count, extra=self._extra(path))
+        elif is_alone and not (content.services or content.checks):
             self._complain_once(f"{path} defines no service")
-        file.services, file.trouble = services, None
+        file.defined, file.trouble = FileDefinitions(content), None
         return True
 
     def _refuse(self, path: Path, file: _File, why: str) -> None:
@@ -287,33 +311,20 @@ class FileSource:
             yield self._left_out
         yield from (each.trouble for each in self._files.values() if each.trouble is not None)
         if self._reconciler is not None and self._reconciler.has_unlisted:
-            unknown = ((path, file) for path, file in self._files.items() if file.services is None)
+            unknown = ((path, file) for path, file in self._files.items() if not file.was_valid)
             yield from (_describe_empty(path) for path, file in unknown if file.is_empty)
-        yield from self._doubles
+        yield from self._conflicts
 
-    def _collect(self) -> list[Registration]:
-        self._doubles.clear()
-        return with_unique_ids(list(self._services()))
+    async def _collect(self) -> list[SourceInstance]:
+        files = FileSet({path: file.defined for path, file in self._files.items()}, self._peer)
+        offers = await files.offers()
+        self._conflicts = files.problems
+        for sentence in self._conflicts:
+            self._complain_once(sentence)
+        return _replaced(offers, with_unique_ids([offer.registration for offer in offers]))
 
-    def _offer(self, reconciler: Reconciler, services: Iterable[Registration]) -> None:
-        is_complete = all(each.services is not None for each in self._files.values())
-        reconciler.want(map(SourceInstance, services), complete=is_complete)
-
-    def _services(self) -> Iterator[Registration]:
-        """Yield all services; if two files define the same one, the first file counts."""
-        defined: dict[tuple[str, object], Path] = {}
-        for path, file in sorted(self._files.items()):
-            for each in file.services or ():
-                names = one_name(each.full_name), one_name(each.id) or each.port
-                first = defined.setdefault(names, path)
-                if first == path:
-                    yield each
-                else:
-                    self._doubles.append(
-                        f"{path} defines {each.id or each.port} of {each.full_name}, as {first}"
-                        " does: give each its own id"
-                    )
-                    self._complain_once(self._doubles[-1])
+    def _offer(self, reconciler: Reconciler, offers: Iterable[SourceInstance]) -> None:
+        reconciler.want(offers, complete=all(file.was_valid for file in self._files.values()))
 
     def _complain_once(self, sentence: str) -> None:
         if sentence not in self._complaints:
@@ -324,16 +335,16 @@ class FileSource:
 
 
 async def _await_mesh(
-    catalog: Catalog, reconciler: Reconciler, ids: HostIds, services: list[Registration]
+    catalog: Catalog, reconciler: Reconciler, ids: HostIds, offers: list[SourceInstance]
 ) -> None:
     """Give the peer a moment to join, if some ids depend on that; register the others meanwhile."""
     if catalog.condition().joined:
         return
-    independent = [service for service in services if not ids.needs_mesh(service)]
-    if len(independent) == len(services):
+    independent = [offer for offer in offers if not ids.needs_mesh(offer.registration)]
+    if len(independent) == len(offers):
         return
-    await ids.define(independent)
-    reconciler.want(map(SourceInstance, ids.registrations()), complete=False)
+    await ids.define([offer.registration for offer in independent])
+    reconciler.want(_with_ids(independent, ids), complete=False)
     with trio.move_on_after(_JOIN_TIMEOUT):
         await ids.joined()
 
@@ -342,8 +353,22 @@ def _describe_empty(path: Path) -> str:
     return f"{path} is empty: restore it, or delete it to deregister its services"
 
 
-def _parse(path: Path, data: bytes, is_alone: bool, peer: str) -> tuple[Registration, ...]:
-    return parse_services(path, data, alone=is_alone, peer=peer)
+def _with_ids(offers: Iterable[SourceInstance], ids: HostIds) -> list[SourceInstance]:
+    return _replaced(offers, ids.registrations())
+
+
+def _replaced(
+    offers: Iterable[SourceInstance], services: Iterable[Registration]
+) -> list[SourceInstance]:
+    pairs = zip(offers, services, strict=True)
+    return [offer._replace(registration=service) for offer, service in pairs]
+
+
+async def _run(parse: Callable[[Path, bytes], _T], path: Path, data: bytes) -> _T:
+    if len(data) > _SMALL:
+        return await trio.to_thread.run_sync(parse, path, data)
+    await trio.lowlevel.checkpoint()  # a thousand small files take 0.2 s
+    return parse(path, data)
 
 
 def _list(directory: Path) -> list[Path]:

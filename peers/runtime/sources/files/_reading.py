@@ -10,9 +10,11 @@ An error names the file, the line and the field, and then no service of the file
 Files `*.json` have definitions of Consul.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from gossamer.peers.inputs import suggest
 from gossamer.peers.model import (
@@ -47,7 +49,7 @@ from gossamer.peers.model import (
 from gossamer.peers.runtime.health import read_checks
 from gossamer.peers.system.files import read_file
 
-from ._consul import read_definitions
+from ._consul import AddedChecks, ConsulFile, ServiceCheck, consul_id_of, definitions_of
 
 SIZE_MOST = 1 << 20
 
@@ -86,28 +88,97 @@ def read_services(path: Path, *, alone: bool = True) -> tuple[Registration, ...]
         data = read_file(path, SIZE_MOST)
     except OSError as error:
         raise ConfigError("services", f"{path} cannot be read: {error.strerror}") from None
-    return parse_services(path, data, alone=alone)
+    content = parse_file(path, data, alone=alone)
+    for check in content.checks:
+        raise ConfigError(
+            "services",
+            f"{path}: a check is for the service {check.service_id!r}: move it to that service",
+        )
+    return content.services
 
 
-def parse_services(
-    path: Path, data: bytes, *, alone: bool, peer: str = ""
+class FileContent(NamedTuple):
+    """The definitions in a valid file."""
+
+    services: tuple[Registration, ...]
+    checks: tuple[ServiceCheck, ...] = ()
+    """Those for the services of other files."""
+    consul: ConsulFile | None = None
+    """The definitions before their conversion, if they are Consul's."""
+
+
+def is_json(path: Path) -> bool:
+    """Whether a file has definitions of Consul."""
+    return path.suffix.lower() == ".json"
+
+
+def parse_file(path: Path, data: bytes, *, alone: bool, peer: str = "") -> FileContent:
+    """Return the content of a file, whose services `peer` runs; raises `ConfigError`."""
+    if is_json(path):
+        with _naming_mistakes(path):
+            file = ConsulFile(parse_json(data))
+            services = _registrations(file.definitions(peer, {}))
+            return FileContent(services, file.checks_for_others(), file)
+    with _naming_mistakes(path, data):
+        tables = _tables(parse_toml(decode_text(data)), alone)
+        return FileContent(_registrations((table, {}) for table in tables))
+
+
+def add_checks(
+    path: Path, content: FileContent, added: AddedChecks, peer: str
 ) -> tuple[Registration, ...]:
-    """Return the services in the content of a file, as `read_services`; `peer` runs them."""
-    text = None
+    """Return the services of a file with the checks of other files; raises `ConfigError`."""
+    with _naming_mistakes(path):
+        if content.consul is not None:
+            return _registrations(content.consul.definitions(peer, added))
+        return tuple(_with_checks(service, added) for service in content.services)
+
+
+def _with_checks(service: Registration, added: AddedChecks) -> Registration:
+    others = added.get((service.namespace or "", consul_id_of(service)))
+    if not others:
+        return service
+    checks: list[Any] = [*(service.checks or ()), *definitions_of(others)]
+    read_checks(checks)
+    return replace(service, checks=checks)
+
+
+def with_unusable_checks(path: Path, data: bytes, peer: str) -> Iterator[tuple[Registration, int]]:
+    """Yield the services of a refused file whose checks cannot be read, with their number."""
+    with suppress(BadText, BadInput, _Mistake):  # the file's first mistake is reported already
+        if is_json(path):
+            found = ConsulFile(parse_json(data)).with_unusable_checks(peer)
+        else:
+            found = _with_unusable_checks(_tables(parse_toml(decode_text(data)), alone=False))
+        for table, more, count in found:
+            yield _registrations([(table, more)])[0], count
+
+
+def _with_unusable_checks(
+    tables: Iterable[dict[str, Any]],
+) -> Iterator[tuple[dict[str, Any], dict[str, Any], int]]:
+    for table in tables:
+        checks = table.pop("checks", None)
+        try:
+            read_checks(checks)
+        except BadInput:
+            yield table, {}, len(checks) if isinstance(checks, list) else 1
+
+
+@contextmanager
+def _naming_mistakes(path: Path, toml: bytes | None = None) -> Iterator[None]:
+    """Turn an error into a `ConfigError` that names the file, and the line or the service."""
     try:
-        if path.suffix.lower() == ".json":
-            return _registrations(read_definitions(parse_json(data), peer))
-        text = decode_text(data)
-        return _registrations((each, {}) for each in _tables(parse_toml(text), alone))
+        yield
     except BadText as error:
         raise ConfigError("services", f"{path} {error}") from None
     except BadInput as error:
         raise ConfigError("services", f"{path}: {error}") from None
     except _Mistake as error:
-        if text is None:  # positions in JSON are not known
+        if toml is None:  # positions in JSON are not known
             where = f", service {int(error.place[1]) + 1}"
         else:
-            where = f", line {line_of(find_lines(text), error.place)}"
+            where = f", line {line_of(find_lines(decode_text(toml)), error.place)}"
         raise ConfigError("services", f"{path}{where}: {error}") from None
 
 

@@ -8,7 +8,7 @@ from virtual.whole_regions import open_regions
 from gossamer.peers import BadInput, Instance
 from gossamer.peers.fronts.consul.server._mapping import read_service
 from gossamer.peers.runtime.sources.files import read_services
-from gossamer.peers.runtime.sources.files._consul import read_definitions
+from gossamer.peers.runtime.sources.files._consul import ConsulFile
 from gossamer.peers.runtime.sources.kubernetes._services import read_slice
 
 OUTSIDE = "gateway.example:8443"
@@ -102,7 +102,7 @@ async def test_other_regions_have_the_ip_address_of_its_host_name(autojump_clock
 def test_consuls_wan_address_is_the_region_address(wan, expected):
     service = {"Name": "orders", "Port": 80, "TaggedAddresses": {"wan": wan}}
     assert read_service(service, "", "10.0.0.1").registration.region_address == expected
-    ((table, _),) = read_definitions({"service": service}, "peer")
+    ((table, _),) = ConsulFile({"service": service}).definitions("peer", {})
     assert table.get("region_address") == expected
 
 

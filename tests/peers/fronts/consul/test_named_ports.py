@@ -12,7 +12,7 @@ from virtual.whole_regions import open_regions
 from gossamer import ConfigError
 from gossamer.cli.importing._consul import _read_registration
 from gossamer.peers.model import RECORD_BYTES
-from gossamer.peers.runtime.sources.files._reading import parse_services
+from gossamer.peers.runtime.sources.files._reading import parse_file
 
 HTTP = {"Name": "http", "Port": 8080, "Default": True}
 GRPC = {"Name": "grpc", "Port": 9090, "Default": False}
@@ -118,7 +118,7 @@ async def test_they_do_not_make_a_service_too_large(autojump_clock, peer, client
 def test_a_file_with_another_form_names_the_right_one(tmp_path):
     data = json.dumps({"service": {"name": "api", "ports": {"grpc": 9090}}}).encode()
     with pytest.raises(ConfigError, match=r'names and whole numbers, as \[\{"name": "grpc"'):
-        parse_services(tmp_path / "api.json", data, alone=True)
+        parse_file(tmp_path / "api.json", data, alone=True)
 
 
 def test_an_import_copies_them():

@@ -77,6 +77,7 @@ async def test_missing_values_of_gos_client_have_no_meaning(
         "CreateIndex": 0,
         "ModifyIndex": 0,
         "ContentHash": "",
+        "AI": {"Role": "inference-model"},
         "Proxy": None,
         "Connect": None,
     }

@@ -1,6 +1,7 @@
 """Reports of TTL checks for an id that was registered again, at another peer and address."""
 
 from contextlib import suppress
+from itertools import product
 from random import Random
 
 import pytest
@@ -13,7 +14,7 @@ from gossamer.peers import IdTaken
 
 pytestmark = pytest.mark.long
 
-OLD, NEW = (ADDRESS, PORT), (ADDRESS, PORT + 1)
+OLD, NEW, ELSEWHERE = (ADDRESS, PORT), (ADDRESS, PORT + 1), ("10.9.0.2", PORT)
 PREVIOUS = "bba3c6165"
 
 
@@ -54,7 +55,8 @@ class Consul(Native):
         await trio.sleep(0.5)
 
     async def report(self, number):
-        reply = await (await self.site.agent(number)).put("agent/check/pass/service:o1")
+        client = await self.site.agent(number, self.place[0])
+        reply = await client.put("agent/check/pass/service:o1")
         assert reply.status in {200, 404}, reply
         return reply.status == 200
 
@@ -81,9 +83,13 @@ async def _renew(programs, seconds):
     return seen
 
 
-@pytest.mark.parametrize("is_gone", [False, True], ids=["stays", "has left"])
 @pytest.mark.parametrize(
-    ("api", "place"), [(Native, NEW), (Native, ("10.9.0.2", PORT)), (Consul, NEW)]
+    ("api", "place", "is_gone"),
+    [
+        *product([Native], [NEW, ELSEWHERE], [False, True]),
+        *product([Consul], [NEW], [False, True]),
+        (Consul, ELSEWHERE, False),
+    ],
 )
 async def test_a_report_at_the_former_peer_asks_for_the_address(
     autojump_clock, tmp_path, api, place, is_gone
@@ -171,7 +177,7 @@ async def test_a_rollback_to_the_former_address_is_up_at_once(autojump_clock, tm
 
 async def test_one_consul_id_on_two_hosts_is_two_instances(autojump_clock, tmp_path):
     async with open_site(tmp_path) as site:
-        one, other = Consul(site, OLD), Consul(site, ("10.9.0.2", PORT))
+        one, other = Consul(site, OLD), Consul(site, ELSEWHERE)
         await one.start(1)
         await other.register(2)
         assert await _renew({one: 1, other: 2}, TTL) == [[one.place, other.place]] * 4

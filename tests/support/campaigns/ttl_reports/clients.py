@@ -22,7 +22,7 @@ class _NativeApi:
         host.peer.register_or_replace(registration(**fields, source="http", checks=defined))
 
     @staticmethod
-    async def report(host, service, name, status):
+    async def report(host, service, address, name, status):
         try:
             host.peer.report_check(service, service, name, status)
         except host.module("peers.model").NotFound:
@@ -39,16 +39,16 @@ class _ConsulApi:
             for name, ttl in checks
         ]
         fields = {"Name": service, "Address": address, "Port": port, "Checks": defined}
-        assert await _put(host, "agent/service/register", fields)
+        assert await _put(host, address, "agent/service/register", fields)
 
     @staticmethod
-    async def report(host, service, name, status):
-        return await _put(host, f"agent/check/update/{service}-{name}", {"Status": status})
+    async def report(host, service, address, name, status):
+        return await _put(host, address, f"agent/check/update/{service}-{name}", {"Status": status})
 
 
-async def _put(host, path, body):
+async def _put(host, address, path, body):
     """Send a request to Consul's API; return False after a 404."""
-    reply = await host.consul.another().put(path, body, connection="close")
+    reply = await host.consul.another(address).put(path, body, connection="close")
     assert reply.status in {200, 404}, reply
     return reply.status == 200
 
@@ -130,7 +130,8 @@ class Client:
             return False
         is_passing, peers = self._is_passing(check), self._choose_peers()
         self.central.report(check, is_passing, peers, self._clock())
-        report = self.plan.service, check.name, "passing" if is_passing else "critical"
+        status = "passing" if is_passing else "critical"
+        report = self.plan.service, self.place[0], check.name, status
         for number in peers:
             if not await self._api.report(self._hosts[number], *report):
                 await self._register(number)

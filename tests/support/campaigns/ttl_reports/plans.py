@@ -106,8 +106,7 @@ def _move(rng, client):
     at = rng.uniform(WARM_UP, DURATION - 40)
     if client.release or at in client.dead or rng.random() < 0.3:
         return None
-    # For Consul, one id at two addresses and agents is two instances.
-    return Move(at, rng.choice(("address", "port") if client.api == "native" else ("port",)))
+    return Move(at, rng.choice(("address", "port")))
 
 
 def _period(rng, longest):

@@ -52,6 +52,11 @@ class DnsConfig:
     """Amplification limit: UDP bytes per second beyond twice the query size, until a client has
     used TCP."""
 
+    @property
+    def domains(self) -> tuple[str, ...]:
+        """The domains that the server answers for."""
+        return tuple(dict.fromkeys((self.domain, "consul") if self.consul else (self.domain,)))
+
     def __post_init__(self) -> None:
         labels = self.domain.split(".") if type(self.domain) is str else []
         if not all(map(_LABEL.fullmatch, labels or ["."])) or len(self.domain) > _DOMAIN_LENGTH:

@@ -316,3 +316,59 @@ def test_names_below_consul_resolve_as_at_a_real_agent(agent: Agent, peer: Runni
         if theirs != ours:
             differ[name, kind] = (theirs, ours)
     assert not differ
+
+
+ALIASES: Final = {
+    "wiki": "gate.service.consul",
+    "tagged": "v1.gate.service.dc1.consul.",
+    "hosted": f"{NODE}.node.consul",
+    "chained": "wiki.service.consul",
+    "itself": "itself.service.consul",
+    "ping": "pong.service.consul",
+    "pong": "ping.service.consul",
+    "dangling": "none.service.consul",
+}
+
+
+def reached(server: str, name: str, kind: str) -> set[str]:
+    """Return the addresses and ports that a client gets, with or without a CNAME before them."""
+    host, _, port = server.rpartition(":")
+    found = dns.query.tcp(dns.message.make_query(name, kind), host, LIMIT, int(port))
+    kinds = ("A", "AAAA") if kind in {"SRV", "ANY"} else (kind,)
+    rrsets = found.additional if kind == "SRV" else found.answer
+    addresses = {str(each) for rrset in rrsets if rrset.rdtype.name in kinds for each in rrset}
+    ports = [each.port for rrset in found.answer for each in rrset] if kind == "SRV" else [0]
+    return {f"{address} {port}" for address in addresses for port in ports}
+
+
+def test_aliases_lead_to_the_same_addresses_as_at_a_real_agent(
+    agent: Agent, peer: RunningPeer
+) -> None:
+    """Consul passes on only one address of a chain, so that is compared when one is left."""
+
+    def put(path: str, document: object = None) -> None:
+        for netloc in (agent.http, address(peer, "consul")):
+            assert ask(netloc, "PUT", f"/v1/{path}", json.dumps(document)).status == 200
+        agent.await_synced()
+
+    def compare(*skipped: str) -> None:
+        names = [f"{name}.service.consul" for name in ALIASES if name not in skipped]
+        questions = [(name, kind) for name in names for kind in ("A", "AAAA", "ANY", "SRV")]
+        questions += [("front.node.consul", "A"), ("front.node.consul", "AAAA")]
+        theirs, ours = (
+            {question: reached(server, *question) for question in questions}
+            for server in (agent.dns, address(peer, "dns"))
+        )
+        assert ours == theirs
+
+    for number, host in enumerate(("127.0.0.7", "127.0.0.8", "fd00::8")):
+        gate = {"ID": f"gate-{number}", "Address": host, "Tags": [f"v{number}"], "Port": 80}
+        put("agent/service/register", {"Name": "gate", **gate})
+    for name, target in ALIASES.items():
+        put("agent/service/register", {"Name": name, "Address": target, "Port": 443})
+    put("catalog/register", {"Node": "front", "Address": "gate.service.consul"})
+    eventually(lambda: reached(address(peer, "dns"), "front.node.consul", "A"), LIMIT)
+    compare("chained")
+    put("agent/service/maintenance/gate-0?enable=true")
+    compare()
+    assert reached(agent.dns, "chained.service.consul", "SRV") == {"127.0.0.8 443", "fd00::8 443"}

@@ -40,6 +40,12 @@ def host_of(instance: Instance) -> tuple[str, str] | None:
     return None
 
 
+def node_name_of(instance: Instance) -> str:
+    """Return the name of an instance's node: a host in Consul's catalog, or a peer."""
+    host = host_of(instance)
+    return str(_read(instance).get("peer", instance.owner)) if host is None else host[0]
+
+
 def node_abroad(instance: Instance) -> tuple[str, str] | None:
     """Return the node of an instance of another region, if this region can call its address.
 

@@ -9,11 +9,14 @@ never into other records.
 
 import struct
 from collections.abc import Callable, Iterator, Sequence
+from functools import cached_property
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from itertools import accumulate
 from random import Random
 from typing import NamedTuple
 
 import dns.rcode
+from dns.rdatatype import AAAA, A
 
 from gossamer.peers.model.api import BoundedMap
 
@@ -21,6 +24,9 @@ from ._messages import HEAD, MOST_BY_TCP, OPT, DnsQuery
 
 # A pointer to the name in the question.
 ASKED = b"\xc0\x0c"
+
+# Of a record: its type, class, time to live, and the size of its data.
+_FIELDS = struct.Struct("!HHIH")
 
 _ANSWER = 0x8000
 AUTHORITATIVE = 0x0400
@@ -47,7 +53,7 @@ class DnsRecord(NamedTuple):
 
 def encode(owner: bytes, kind: int, ttl: int, data: bytes) -> bytes:
     """Return a record of the class IN."""
-    return owner + struct.pack("!HHIH", kind, 1, ttl, len(data)) + data
+    return owner + _FIELDS.pack(kind, 1, ttl, len(data)) + data
 
 
 class DnsReply:
@@ -88,6 +94,16 @@ class DnsReply:
     def orders(self) -> int:
         """How many orders of the records there are."""
         return len(self._turns)
+
+    @cached_property
+    def addresses(self) -> Sequence[IPv4Address | IPv6Address]:
+        """Those of its A and AAAA records."""
+        records = (wire.removeprefix(ASKED) for wire in self._answers if wire.startswith(ASKED))
+        return [
+            ip_address(each[_FIELDS.size :])
+            for each in records
+            if _FIELDS.unpack_from(each)[0] in (A, AAAA)
+        ]
 
     def to_wire(self, query: DnsQuery, most: int, turn: int | None = None) -> bytes:
         """Return the answer to a client that accepts at most `most` bytes.

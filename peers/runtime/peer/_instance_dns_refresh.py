@@ -43,13 +43,28 @@ _CONCURRENT = 4
 # In instances: how many of a name the log lists.
 _LISTED = 3
 
+_MISSING = (
+    "%s does not resolve here, so DNS and gateways leave out the instances with this address, %s%s:"
+    " correct the name, or register them with an IP address"
+)
+_ALIAS = (
+    "the peers' DNS follows the alias %s, but this host's resolver has no address for it, so"
+    " gateways leave out %s%s: if they need them, forward that domain to a peer"
+)
+
 
 class HostNameWatch:
     """Looks up the host names of this peer's own instances, again and again."""
 
     def __init__(
-        self, gossip: Gossip, registry: Registry, life: Lifecycle, resolve: Resolve
+        self,
+        gossip: Gossip,
+        registry: Registry,
+        life: Lifecycle,
+        resolve: Resolve,
+        own_domains: Sequence[str],
     ) -> None:
+        self._own_suffixes = tuple(f".{domain}" for domain in own_domains)
         self._gossip = gossip
         self._registry = registry
         self._names = registry.host_names
@@ -143,14 +158,9 @@ class HostNameWatch:
             self._reported.add(name)
             subjects = self._names.subjects(name)
             more = f" and {len(subjects) - _LISTED} more" if len(subjects) > _LISTED else ""
-            logger.warning(
-                "%s does not resolve here, so DNS and gateways leave out the instances with this"
-                " address, %s%s: correct the name, or register them with an IP address",
-                name,
-                ", ".join(f"{each} of {service}" for service, each in subjects[:_LISTED]),
-                more,
-                extra=extra,
-            )
+            listed = ", ".join(f"{each} of {service}" for service, each in subjects[:_LISTED])
+            is_alias = name.lower().removesuffix(".").endswith(self._own_suffixes)
+            logger.warning(_ALIAS if is_alias else _MISSING, name, listed, more, extra=extra)
 
 
 def choose_ip(answers: Sequence[str], present: str | None, home: str) -> str | None:

@@ -384,9 +384,9 @@ def _has_more_checks(instance: Instance, offer: SourceInstance) -> bool:
 
 
 def _lacks_refused_check(instance: Instance, offer: SourceInstance, error: Exception) -> bool:
-    is_about_checks = isinstance(error, BadInput) and (error.field or "").startswith("checks")
-    offered = len(offer.registration.checks or ()) if is_about_checks else 0
-    return len(instance.checks) < (offer.check_count or offered)
+    if not isinstance(error, BadInput) or "check" not in (error.field or "").lower():
+        return False
+    return len(instance.checks) < max(offer.check_count, len(offer.registration.checks or ()), 1)
 
 
 def _reported_status(instance: Instance) -> InstanceStatus | None:

@@ -40,6 +40,17 @@ def fail_over(peer: Peer, service: str = "orders") -> None:
     peer.kv.put(f"gossamer/failover/{service}", 'failover = "nearest"')
 
 
+async def test_an_alias_means_the_name_in_its_own_region(
+    autojump_clock: MockClock, world: Regions
+) -> None:
+    (eu,), (us,) = world["eu"], world["us"]
+    us.register("shop", address="orders.service.consul", port=80)
+    eu.register("far", address="v2.orders.service.us.consul", port=80)
+    await until(lambda: eu.lookup("shop", region="us"), 5)
+    found = await answers(eu, "shop.service.us.consul", "far.service.consul")
+    assert found == ["2.9.1 2.9.2", "2.9.1"]
+
+
 async def test_a_name_may_have_a_region(autojump_clock: MockClock, world: Regions) -> None:
     """The answers below `consul` are those of Consul 1.7.3, except where it has no such name."""
     expected = {

@@ -19,10 +19,8 @@ from gossamer.peers.fronts.xds._messages import POOL
 from gossamer.peers.fronts.xds._schema import ENUMS, MESSAGES
 
 TARGET = BUILD / "xds-protos"
-pytestmark = [
-    pytest.mark.processes,
-    pytest.mark.skipif(not TARGET.exists(), reason="needs `make -C tests/interop xds-protos`"),
-]
+installed = pytest.mark.skipif(not TARGET.exists(), reason="needs `make interop-own`")
+pytestmark = [pytest.mark.extras, installed]
 
 # It prints the files of some packages, each after those that it imports.
 PRINT_FILES = """

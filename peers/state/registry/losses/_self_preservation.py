@@ -29,7 +29,7 @@ So a single silent peer is preserved only if no other one is left, and one that 
 Neither is one whose address another living peer has taken: calls would reach the wrong service.
 It still counts as missing, since that says nothing about the others.
 
-A peer that joins during a partition has seen no deaths. It can `inherit` those of the member table.
+A peer that joins after a loss has seen no deaths. It can `inherit` those of the member table.
 
 If half of a large mesh goes missing, this takes hundreds of messages, and each calls for a check.
 Therefore all missing peers are checked only when the result can change for earlier ones: when time
@@ -250,17 +250,29 @@ class SelfPreservation:
             self._counted += 1
 
     def inherit(
-        self, members: Collection[Member], now: float, *, is_cut_off: bool, settled: SettledDeaths
+        self,
+        members: Collection[Member],
+        now: float,
+        *,
+        is_cut_off: bool,
+        settled: SettledDeaths,
+        is_new: bool = False,
     ) -> list[str]:
         """Preserve members that were dead before this peer joined, as if it had seen their deaths.
 
         Returns their names. The `settled` ones count as missing, but are not preserved.
+        If this peer `is_new`, it was no member then, and so does not raise the threshold.
         """
-        config = self._config
+        if all(each.status is not Status.DEAD for each in members):
+            return []
         gone = sorted((x for x in members if not x.status.living), key=lambda each: each.since)
-        replay = SelfPreservation(config)
+        replay = SelfPreservation(self._config)
+        witness = next((each for each in members if is_new and each.status.living), None)
         for each in members:
-            replay.lived(each.name, -inf, each.zone)
+            if each is witness:
+                replay.place_self(each.zone, None, -inf)
+            else:
+                replay.lived(each.name, -inf, each.zone)
         for each in gone:
             replay.failed(each.name, each.definite or each.status is Status.LEFT, each.since)
             replay.set_mesh_doubt(is_cut_off, each.since)
@@ -271,9 +283,11 @@ class SelfPreservation:
         self._note_event(now)
         self._holds_until = -inf
         for each in lost:
-            missing = _MissingPeer(each.since, each.zone, each.address, recent=False)
-            missing.cut_off_until = each.since + config.preserve_for
+            # With the cause of its preservation, so that this ends as it does at the others.
+            missing = replay._missing[each.name]
+            missing.address, missing.kept = each.address, False
             self._add(each.name, missing)
+        self._threshold = self._threshold or min(replay._threshold, len(lost))
         return [each.name for each in lost]
 
     def left(self, name: str, now: float) -> None:

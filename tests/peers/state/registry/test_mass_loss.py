@@ -227,6 +227,42 @@ def test_a_newcomer_preserves_all_members_that_an_isolated_peer_declared_dead_on
     assert sorted(mesh.start("b", seeds="a").ids()) == [*lost]
 
 
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("members", "silent", "is_preserved"),
+    [(5, 1, False), (5, 2, True), (6, 2, True), (7, 2, False)],
+)
+def test_a_newcomer_lists_the_preserved_instances_that_the_others_list(
+    members: int, silent: int, is_preserved: bool
+) -> None:
+    names = "abcdefg"[:members]
+    mesh = InstantMesh(*names)
+    mesh[names[-1]].register()
+    mesh.kill(*names[-silent:])
+    mesh.run(40.0)
+    newcomer = mesh.start("x", seeds="a")
+    assert "loss" not in [reason.code for reason in newcomer.registry.reasons]
+    for seconds in (0.0, 90.0):
+        mesh.run(seconds)
+        assert newcomer.ids() == mesh["a"].ids() == ["one"] * is_preserved
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("ending", ["return", "acceptance"])
+def test_a_newcomer_stops_preserving_when_the_others_do(ending: str) -> None:
+    mesh = InstantMesh(*"abcde")
+    mesh["e"].register()
+    mesh.kill("d", "e")
+    mesh.run(90.0)
+    assert mesh.start("x", seeds="a").ids() == ["one"]
+    if ending == "return":
+        mesh.start("d", seeds="a")
+    else:
+        mesh["a"].registry.accept_loss("orders", mesh.now)
+    mesh.run(RegistryConfig().preserve_settle + 5)
+    assert mesh["a"].ids() == mesh["x"].ids() == mesh.start("y", seeds="a").ids() == []
+
+
 def test_a_newcomer_does_not_preserve_the_peer_whose_address_it_has_taken() -> None:
     mesh = InstantMesh(*"abc")
     mesh["b"].register()

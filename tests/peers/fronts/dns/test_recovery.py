@@ -14,6 +14,7 @@ import trio
 from real.ports import free_port
 
 from gossamer.peers.fronts.dns import _front, _responder, _transports
+from gossamer.peers.fronts.dns._aliases import AliasNames
 from gossamer.peers.fronts.dns._answers import Directory
 from gossamer.peers.fronts.dns._messages import MessageStream, read_query
 from gossamer.peers.fronts.dns._regions import DnsRegions
@@ -120,7 +121,7 @@ async def test_reading_the_registry_takes_a_fiftieth_of_the_time(
 ):
     catalog = SimpleNamespace(each_member=list)
     catalog.services = lambda _: autojump_clock.jump(read_seconds) or []
-    directory = Directory(catalog)
+    directory = Directory(catalog, AliasNames(()))
     await trio.sleep(100)
     table = await directory.read()
     await trio.sleep(kept_seconds)

@@ -15,7 +15,6 @@ from gossamer.peers import IdTaken
 pytestmark = pytest.mark.long
 
 OLD, NEW, ELSEWHERE = (ADDRESS, PORT), (ADDRESS, PORT + 1), ("10.9.0.2", PORT)
-PREVIOUS = "bba3c6165"
 
 
 class Native:
@@ -196,7 +195,7 @@ async def test_a_record_that_its_peer_probes_stays_a_fallback(autojump_clock, tm
 @pytest.mark.processes
 @pytest.mark.parametrize("earlier", [(2,), (3,)], ids=["the new owner", "the reader"])
 async def test_the_previous_release_takes_part(autojump_clock, tmp_path, earlier):
-    async with open_site(tmp_path, earlier, PREVIOUS) as site:
+    async with open_site(tmp_path, earlier) as site:
         old, new = Native(site, OLD), Native(site, NEW)
         await old.start(1)
         await new.start(2)

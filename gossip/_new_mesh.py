@@ -33,6 +33,7 @@ def enter_new_mesh(before: Components, order: PartingOrdered, now: float) -> Com
     # Of these seeds, only the members of the order may merge another mesh with the new one.
     after = Components(new, mesh_ids, EarlierMesh(seeds=[*seeds]), now)
     after.seeds.companions.update(order.members.values())
+    after.write_acks.is_on_disk = before.write_acks.is_on_disk
     after.local_state.go_on(before.local_state, now)
     after.questions.answerer = before.questions.answerer
     after.splits.resume(before.splits, now)

@@ -31,6 +31,7 @@ from ._failover import (
     TryNextPeer as TryNextPeer,
 )
 from ._messages import (
+    UNSAVED as UNSAVED,
     ApiRequest as ApiRequest,
     Failure as Failure,
     Reply as Reply,

@@ -12,6 +12,8 @@ Result_co = TypeVar("Result_co", covariant=True)
 
 MAX_BODY_BYTES = 256 * 1024 * 1024
 """The limit for a body, one chunk of it, or one line of a stream."""
+UNSAVED = "x-gossamer-unsaved"
+"""The header that marks a lasting change which neither a disk nor another peer has yet."""
 
 
 class Reply(NamedTuple):

@@ -152,7 +152,7 @@ _IF_NEWER = Parameter(
     "If-None-Match", "The ETag of a response that the client has: 304 if nothing changed."
 )
 _NO_INSTANCE = "There is no such instance."
-_NO_DISK = "The peer has no data directory for durable writes."
+_NO_DISK = "The peer has no disk for `durable`, or the mesh has none for its first key."
 _NOTED = "the deletion is noted, and wins over an earlier write that has not arrived here"
 _CHANGED = "The value has another stamp, or there is one already."
 
@@ -205,12 +205,13 @@ class KeyValueMount:
             refusals={404: "The key has no value.", 409: _NO_DISK, 412: _CHANGED},
         )
         read = on_condition(_with(catalog, self._read))
+        delete = _changing(catalog, _with(catalog, self._delete))
         routes = [
             Route("GET", "/v1/kv", read, reading),
             Route("GET", "/v1/kv/{key...}", read, reading),
             Route("POST", "/v1/kv", _changing(catalog, self._write_all), together),
             Route("PUT", "/v1/kv/{key...}", _changing(catalog, self._write), writing),
-            Route("DELETE", "/v1/kv/{key...}", _changing(catalog, self._delete), deleting),
+            Route("DELETE", "/v1/kv/{key...}", delete, deleting),
         ]
         names = NamespaceNames(
             only_default="Keys have no namespaces; omit it, and begin your keys with it."
@@ -321,7 +322,7 @@ class KeyValueMount:
         found = self._lists.at_once(question)
         return Pending(wait, abandoned=True) if found is None else respond(found, doubt)
 
-    def _write(self, catalog: Catalog, request: Request) -> Answer:
+    def _write(self, request: Request) -> Answer:
         """Write the body as the value of a key, with its content type.
 
         Of two writes the later one wins, at whichever peers they were made. `If-Match` is checked
@@ -330,8 +331,7 @@ class KeyValueMount:
         key = request.parameters["key"]
         before = self._kv.stamp(key)
         if "cas" in request.arguments:
-            return self._change_if(catalog, request, request.body)
-        secured = read_securing(catalog.securing, request)
+            return self._change_if(request, request.body)
         written = self._kv.put(
             key,
             request.body,
@@ -340,17 +340,14 @@ class KeyValueMount:
             instance=request.arguments.get("instance"),
             stamp=_wanted(request, before),
         )
-        return secured(
-            json_response(written.to_json(), 200 if before else 201, headers=_stamp(written))
-        )
+        return json_response(written.to_json(), 200 if before else 201, headers=_stamp(written))
 
-    def _write_all(self, catalog: Catalog, request: Request) -> Answer:
+    def _write_all(self, request: Request) -> Answer:
         """Write up to 64 keys. Readers see all `values` or none, even after a crash, but it is no
         transaction: a concurrent write can win for single keys. null deletes a key.
 
         `items` are separate writes, made in order until one is refused.
         """
-        secured = read_securing(catalog.securing, request)
         for batch in request.fields.values():
             if isinstance(batch, dict | list) and len(batch) > KV_BATCH:  # before each key's scope
                 raise HttpError(
@@ -360,7 +357,7 @@ class KeyValueMount:
                     "kv_batch",
                 )
         if request.fields.get("items") is not None:
-            return Pending(partial(self._write_items, request, secured), abandoned=False)
+            return Pending(partial(self._write_items, request), abandoned=False)
         values = request.fields.get("values")
         if not isinstance(values, dict) or not all(
             value is None or isinstance(value, str) for value in values.values()
@@ -371,11 +368,9 @@ class KeyValueMount:
             ttl=_read_ttl(request.arguments.get("ttl")),
             instance=request.arguments.get("instance"),
         )
-        return secured(_list(written, ()))
+        return _list(written, ())
 
-    async def _write_items(
-        self, request: Request, secured: Callable[[Response], Response | Pending]
-    ) -> Response:
+    async def _write_items(self, request: Request) -> Response:
         """Write keys as single requests would, so that no commit marker uses up capacity."""
         if request.fields.get("values") is not None:
             raise HttpError(400, "Give either values or items, not both.", "items")
@@ -402,21 +397,17 @@ class KeyValueMount:
             return True
 
         await self._group_commit.handle_in_groups(write, read_items(request.fields["items"]))
-        answer = secured(json_response(result))
-        return await answer.wait() if isinstance(answer, Pending) else answer
+        return json_response(result)
 
     def _delete(self, catalog: Catalog, request: Request) -> Answer:
         """Delete a key."""
         if "cas" in request.arguments:
-            return self._change_if(catalog, request, None)
+            return self._change_if(request, None)
         key = request.parameters["key"]
-        secured = read_securing(catalog.securing, request)
         if self._kv.delete(key, stamp=_wanted(request, self._kv.stamp(key))):
-            return secured(Response(204))
+            return Response(204)
         # This deletion counts too. It goes to the disk, but to no other peer.
-        query = request.arguments
-        durable = read_flag(query, "durable") if "durable" in query else None
-        on_disk = catalog.securing(durable=durable, replicas=0)
+        on_disk = catalog.securing(durable=read_securing(request)[0], replicas=0)
         missing = _missing(key, remedy=_NOTED)
         if on_disk is None:
             raise missing
@@ -427,14 +418,12 @@ class KeyValueMount:
 
         return Pending(refuse, abandoned=True, is_short=True)
 
-    def _change_if(self, catalog: Catalog, request: Request, value: bytes | None) -> Pending:
+    def _change_if(self, request: Request, value: bytes | None) -> Pending:
         key, query = request.parameters["key"], request.arguments
         if request.header(b"if-match") or request.header(b"if-none-match"):
             raise HttpError(400, "Give either cas or a header If-Match, not both.", "cas")
         expected = expect_stamp(query["cas"].strip('"'))  # `ETag` has the stamp in quotes
-        secured = read_securing(catalog.securing, request)
-        is_secured = isinstance(secured(Response(204)), Pending)
-        change = partial(self._kv.change_if, key, value, expected, is_secured=is_secured)
+        change = partial(self._kv.change_if, key, value, expected)
         if value is not None:
             ttl, instance = _read_ttl(query.get("ttl")), query.get("instance")
             change = partial(
@@ -445,12 +434,10 @@ class KeyValueMount:
             written = await change()
             if written is None:
                 raise _missing(key)
-            response = Response(204)
-            if value is not None:
-                status = 201 if expected.or_missing else 200
-                response = json_response(written.to_json(), status, headers=_stamp(written))
-            answer = secured(response)
-            return await answer.wait() if isinstance(answer, Pending) else response
+            if value is None:
+                return Response(204)
+            status = 201 if expected.or_missing else 200
+            return json_response(written.to_json(), status, headers=_stamp(written))
 
         return Pending(wait, abandoned=False, is_short=True)
 
@@ -493,8 +480,8 @@ def _with(catalog: Catalog, handle: Callable[[Catalog, Request], Answer]) -> Han
     return update_wrapper(partial(handle, catalog), handle)
 
 
-def _changing(catalog: Catalog, handle: Callable[[Catalog, Request], Answer]) -> Handler:
-    return in_own_region(_with(catalog, handle), lambda: catalog.region)
+def _changing(catalog: Catalog, handle: Handler) -> Handler:
+    return in_own_region(handle, lambda: catalog.region)
 
 
 def _as_http(error: GossamerError) -> HttpError:

@@ -3,7 +3,7 @@
 Each operation has its own result, and a refused one does not prevent the others.
 """
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Annotated, Any, Literal, NotRequired, Required, TypedDict
 
@@ -29,7 +29,6 @@ from gossamer.peers.system.http import (
     Request,
     Response,
     Route,
-    Streamed,
     json_response,
     read_securing,
     shorten,
@@ -139,7 +138,6 @@ class Batch:
 
     def _do_all(self, request: Request) -> Answer:
         """Register, renew, report and deregister several instances; each has its own result."""
-        secured = read_securing(self._catalog.securing, request)
         found = request.fields.get("operations")
         if not isinstance(found, list) or not all(isinstance(each, dict) for each in found):
             raise HttpError(400, "The operations must be a list of objects.", "operations")
@@ -150,7 +148,7 @@ class Batch:
             return self._secure_earlier(request)
         if len(request.body) <= _AT_ONCE_BYTES:
             results = [self._result(each, request.namespace) for each in found]
-            return secured(json_response({"results": results}))
+            return json_response({"results": results})
 
         async def in_slices() -> Response:
             results = []
@@ -158,17 +156,14 @@ class Batch:
                 results.append(self._result(each, request.namespace))
                 if number % _SLICE == 0:
                     await trio.lowlevel.checkpoint()
-            answer = secured(json_response({"results": results}))
-            assert not isinstance(answer, Streamed)
-            return await answer.wait() if isinstance(answer, Pending) else answer
+            return json_response({"results": results})
 
         return Pending(in_slices, abandoned=False)
 
     def _secure_earlier(self, request: Request) -> Answer:
         """Answer an empty batch, with which an attached program secures its earlier changes."""
-        waits: list[Callable[[], Awaitable[tuple[str, ...]]] | None] = []
-        read_securing(lambda **asked: waits.append(self._catalog.securing(**asked)), request)
-        if (wait := waits[0]) is None:
+        durable, replicas = read_securing(request)
+        if (wait := self._catalog.securing(durable=durable, replicas=replicas)) is None:
             return json_response({"results": []})
 
         async def answer() -> Response:

@@ -17,6 +17,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import Catalog, Operator
 from gossamer.peers.system.http import (
+    SECURING,
     Contract,
     HttpError,
     Parameter,
@@ -121,9 +122,14 @@ class OperatorRoutes:
                 "PUT",
                 "/v1/maintenance",
                 self._begin_maintenance,
-                Contract(body=MaintenanceWishJson, answer=BegunJson),
+                Contract(query=SECURING, body=MaintenanceWishJson, answer=BegunJson),
             ),
-            Route("DELETE", "/v1/maintenance", self._end_maintenance, Contract(answer=StateJson)),
+            Route(
+                "DELETE",
+                "/v1/maintenance",
+                self._end_maintenance,
+                Contract(query=SECURING, answer=StateJson),
+            ),
             Route(
                 "DELETE",
                 "/v1/members",

@@ -1,7 +1,7 @@
-"""Waits until a peer's changes are safe on its disk or at other peers, and drains instances."""
+"""Waits until other peers have this one's records, and drains instances."""
 
 import sys
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 
@@ -13,7 +13,6 @@ from gossamer.peers.model import (
     Conflict,
     Instance,
     NotFound,
-    RegistryConfig,
     TooLarge,
     Unavailable,
     check_grace,
@@ -26,7 +25,7 @@ from ._lazy_checks import LazyChecks
 from ._lifecycle import Lifecycle
 
 # In seconds. A member that dies sends no datagram that would end the wait.
-_LOOK_AGAIN = 0.25
+LOOK_AGAIN = 0.25
 
 
 async def wait_for_holders(
@@ -42,10 +41,12 @@ async def wait_for_holders(
     return await confirmed(gossip, life, peers)
 
 
-async def confirmed(gossip: Gossip, life: Lifecycle, peers: int) -> tuple[str, ...]:
+async def confirmed(
+    gossip: Gossip, life: Lifecycle, peers: int, *, siblings: bool = False
+) -> tuple[str, ...]:
     """Return the names of `peers` other peers when they have all present records of this one."""
     with life.acting() as now:
-        receipt = gossip.confirm(peers, now)
+        receipt = gossip.confirm(peers, now, siblings=siblings)
     try:
         while not receipt.complete:
             life.check_running()
@@ -57,17 +58,6 @@ async def confirmed(gossip: Gossip, life: Lifecycle, peers: int) -> tuple[str, .
     return tuple(receipt.holders)
 
 
-async def hand_over(gossip: Gossip, life: Lifecycle) -> None:
-    """Return when another peer has all records of this one, or if there is no other peer."""
-    receipt = gossip.confirm(1, trio.current_time())
-    try:
-        while not (receipt.complete or gossip.others_living == 0 or life.is_over):
-            with trio.move_on_after(_LOOK_AGAIN):
-                await life.datagram()
-    finally:
-        receipt.cancelled = True
-
-
 async def wait_for_all(gossip: Gossip, life: Lifecycle) -> None:
     """Return when every living member has all present records of this peer, or it leaves."""
     receipt = gossip.confirm(sys.maxsize, trio.current_time())
@@ -76,7 +66,7 @@ async def wait_for_all(gossip: Gossip, life: Lifecycle) -> None:
             member.status.living and name != gossip.name and name not in receipt.holders
             for name, member in gossip.members.items()
         ):
-            with trio.move_on_after(_LOOK_AGAIN):
+            with trio.move_on_after(LOOK_AGAIN):
                 await life.datagram()
     finally:
         receipt.cancelled = True
@@ -118,55 +108,6 @@ async def finish_forget(gossip: Gossip, state: PeerState, life: Lifecycle) -> st
         with trio.move_on_after(_SPREAD_WITHIN):  # the next snapshot may be another peer's
             await wait_for_all(gossip, life)
     return None
-
-
-# In seconds; shorter than the timeout of clients, so that they learn that the change was made.
-_WITHIN = 5.0
-_PEERS_MOST = 100
-
-
-def securing(
-    gossip: Gossip,
-    life: Lifecycle,
-    config: RegistryConfig,
-    durable: bool | None,
-    replicas: int | None,
-) -> Callable[[], Awaitable[tuple[str, ...]]] | None:
-    """Return the function to await after a change; None if there is nothing to wait for.
-
-    It returns the names of the replicas.
-    Raises `BadInput`, or `Conflict` for a peer without a disk.
-    """
-    durable = config.durable if durable is None else durable
-    replicas = config.replicas if replicas is None else replicas
-    if type(replicas) is not int or not 0 <= replicas <= _PEERS_MOST:
-        raise BadInput(
-            "replicas", f"replicas must be an integer from 0 to {_PEERS_MOST}, not {replicas!r}"
-        )
-    if durable and life.disk is None:
-        raise Conflict(
-            "this peer has no disk: start it with a data_dir, or omit durable",
-            field="durable",
-        )
-    return partial(_secure, gossip, life, durable, replicas) if durable or replicas else None
-
-
-async def _secure(gossip: Gossip, life: Lifecycle, durable: bool, replicas: int) -> tuple[str, ...]:
-    holders: tuple[str, ...] = ()
-    with trio.move_on_after(_WITHIN) as limit:
-        if durable and life.disk is not None:
-            await life.disk.secured()
-        if replicas:
-            holders = await confirmed(gossip, life, replicas)
-    if limit.cancelled_caught:
-        there = "this peer's disk" if durable else ""
-        others = {0: "", 1: "another peer"}.get(replicas, f"{replicas} other peers")
-        where = " and ".join(filter(None, (there, others)))
-        raise Unavailable(
-            f"the change was applied, but after {_WITHIN:g} s it is not known to {where}",
-            field="replicas" if replicas else "durable",
-        )
-    return holders
 
 
 # Instances that go out of service before they end.

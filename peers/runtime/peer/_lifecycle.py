@@ -40,6 +40,7 @@ from ._address_watch import AddressWatch
 from ._driver import Driver, PauseSwitch
 from ._info import DISK, LAG, REFUSED_FULL, UPTIME
 from ._loop_lag import LagWatch, LoopHeartbeat, LoopLag, watch_lags
+from ._own_writes import OwnWrites
 
 if TYPE_CHECKING:
     from gossamer.peers.runtime.storage import DataDirectory, DiskWriter
@@ -125,7 +126,7 @@ class Lifecycle:
         self._at_leave: list[Callable[[float], None]] = []
         self._before_leave: list[Callable[[], Awaitable[None]]] = []
         self._nursery: trio.Nursery | None = None
-        self._refused_full = 0
+        self.writes = OwnWrites(gossip)
         self.has_program_failed = False
         """Whether the program that embeds this peer ends with a failure; any thread may set it."""
         self.pulse: LoopHeartbeat = self._lags.pulse if brake is None else brake.pulse
@@ -186,7 +187,7 @@ class Lifecycle:
         yield from self._driver.metrics()
         yield from endpoint_metrics(self._endpoint.statistics())
         yield Metric(UPTIME, self.uptime)
-        yield Metric(REFUSED_FULL, self._refused_full)
+        yield Metric(REFUSED_FULL, self.writes.refused_full)
         yield Metric(LAG, self._lags.distribution)
         none = dict.fromkeys((each.key for each in DISK), 0)
         yield from measured(DISK, none if self.disk is None else self.disk.statistics())
@@ -293,12 +294,15 @@ class Lifecycle:
         if publishes:
             self.check_name()
         is_deferred = self.group_commit.join(subject)
+        now = self._driver.now()
+        version = self.writes.version
         try:
-            yield self._driver.now()
+            yield now
         except Unavailable as error:
-            self._refused_full += error.field is not None  # it names the limit
+            self.writes.refused_full += error.field is not None  # it names the limit
             raise
         finally:
+            self.writes.note_since(version)
             if not is_deferred:
                 self._driver.drain()
 

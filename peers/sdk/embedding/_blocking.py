@@ -1,6 +1,8 @@
 """A peer for programs with threads: methods that wait block the calling thread."""
 
 import atexit
+import sys
+import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import wait
 from contextlib import contextmanager
@@ -21,7 +23,7 @@ from gossamer.peers.model import (
 from gossamer.peers.model.api import PutAllFields, PutFields
 from gossamer.peers.runtime.network import Network
 from gossamer.peers.runtime.peer import Peer, refuse_trio
-from gossamer.peers.runtime.settings import NO_SERVER, PeerConfig, WebServer
+from gossamer.peers.runtime.settings import PeerConfig, WebServer
 from gossamer.peers.sdk.program_exit import is_exiting_by_failure
 
 from ._peer_methods import EventWatchMethods, Found, PeerMethods, RemoteKeyValues, WatchMethods
@@ -231,6 +233,11 @@ class ThreadedPeer(PeerMethods, BlockingProxy, Handle):
         is_coming = self._bridge.call(self._target._expects_server_state, reads=True)
         return self.is_running and is_coming
 
+    def _reach_any_peer(self, timeout: float) -> None:
+        reached = self._bridge.start(self._target._reach_any_peer)
+        wait([reached], timeout)
+        reached.cancel()
+
     def _vacant_seed_port(self) -> int | None:
         return self._bridge.call(self._target._gossip.siblings.vacant_seed_port)
 
@@ -250,7 +257,8 @@ class ThreadedPeer(PeerMethods, BlockingProxy, Handle):
     def close(self) -> None:
         """Leave gracefully, and stop the peer's thread; idempotent.
 
-        If an error has already stopped the peer, raises that error.
+        Raises `Unavailable` if no other peer has taken this one's writes, unless the program is
+        failing already. If an error has already stopped the peer, raises that error.
         If the thread makes no progress for 20 s, logs its stack, and returns without it.
         """
         atexit.unregister(self.close)
@@ -268,25 +276,37 @@ def start_peer(config: PeerConfig, *, network: Network | None = None) -> Threade
     """Run a peer in a thread until `close` is called, or the program exits.
 
     For programs that have no place for a `with` block, such as a module of a WSGI application.
-    It returns before the peer has joined, so call `peer.joined(timeout=30)` before the first read.
+    It returns when the peer has the registry, or no seed responds.
     Raises `ConfigError` when the peer cannot start.
     """
-    return start_peer_in(NO_SERVER, config, network)
+    refuse_trio("start_peer")
+    thread = peer_thread(config, network, awaits_registry=True)
+    target, bridge = await_start(thread)
+
+    def leave() -> None:
+        _leave(target, thread)
+        if threading.main_thread().is_alive():  # in `atexit`, an error changes no exit code
+            target._saving.check_handed_over(sys.exception())
+
+    return _closed_at_exit(ThreadedPeer(target, bridge, leave))
 
 
 def start_peer_in(
     server: WebServer, config: PeerConfig, network: Network | None = None
 ) -> ThreadedPeer:
-    """Run one of the peers of a web server, as `start_peer` does."""
+    """Run one of the peers of a web server, as `open_peer_in` does."""
     refuse_trio("start_peer")
     thread = peer_thread(config, network, server)
     target, bridge = await_start(thread)
+    return _closed_at_exit(ThreadedPeer(target, bridge, partial(_leave, target, thread)))
 
-    def leave() -> None:
-        target._life.has_program_failed |= is_exiting_by_failure()
-        end(thread)
 
-    peer = ThreadedPeer(target, bridge, leave)
+def _leave(target: Peer, thread: PeerThread[Peer]) -> None:
+    target._life.has_program_failed |= is_exiting_by_failure()
+    end(thread)
+
+
+def _closed_at_exit(peer: ThreadedPeer) -> ThreadedPeer:
     atexit.register(peer.close)
     close_when_reloading(peer)
     return peer
@@ -296,7 +316,8 @@ def start_peer_in(
 def run_in_thread(config: PeerConfig, *, network: Network | None = None) -> Iterator[ThreadedPeer]:
     """Run a peer in a thread for as long as the block lasts, and then leave gracefully.
 
-    Raises `ConfigError` when the peer cannot start.
+    The block begins when the peer has the registry, or no seed responds.
+    Raises `ConfigError` when the peer cannot start, and at the end the errors of `close`.
     """
     refuse_trio("run_in_thread")
     peer = start_peer(config, network=network)

@@ -1,6 +1,7 @@
 """A peer for programs on asyncio: methods that wait are awaited, and do not block the loop."""
 
 import asyncio
+import sys
 from collections.abc import AsyncIterator, Coroutine, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import asynccontextmanager
@@ -182,8 +183,9 @@ async def open_peer(
     """Run a peer for as long as the block lasts, and then leave the mesh gracefully.
 
     The peer has its own thread, so it keeps running while the program's loop is blocked.
-    Does not wait until the peer has joined; `await peer.joined()` does.
-    Raises `ConfigError` when it cannot start.
+    The block begins when the peer has the registry, or no seed responds.
+    Raises `ConfigError` when it cannot start. A block that succeeds ends with `Unavailable` if no
+    other peer has taken this one's writes.
     It leaves even if the block is cancelled, which takes a second or so at most;
     `peer.abort()` cuts it short.
     """
@@ -192,12 +194,17 @@ async def open_peer(
             "gossamer.asyncio.open_peer needs asyncio, and this program runs on trio:"
             " use gossamer.open_peer"
         )
-    async with hold(peer_thread(config, network)) as (peer, bridge):
-        try:
-            yield AsyncioPeer(peer, bridge)
-        except BaseException as error:
-            peer._life.has_program_failed = is_failure(error)
-            raise
+    peer: Peer | None = None
+    try:
+        async with hold(peer_thread(config, network, awaits_registry=True)) as (peer, bridge):
+            try:
+                yield AsyncioPeer(peer, bridge)
+            except BaseException as error:
+                peer._life.has_program_failed = is_failure(error)
+                raise
+    finally:
+        if peer is not None:
+            peer._saving.check_handed_over(sys.exception())
 
 
 @asynccontextmanager

@@ -10,8 +10,8 @@ from typing import Any, Final, cast
 import trio
 
 from gossamer.peers.model import BadInput, Instance, format_address
-from gossamer.peers.runtime.peer import PauseSwitch, Peer, open_peer
-from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.runtime.peer import PauseSwitch, Peer, open_peer_in
+from gossamer.peers.runtime.settings import NO_SERVER, PeerConfig
 from gossamer.peers.sdk.embedding import WaitTimeout
 from gossamer.simulations import MemoryHost, MemoryNetwork, host_address
 
@@ -310,7 +310,8 @@ class MemoryMesh:
     async def _live(
         self, config: PeerConfig, place: _Slot, *, task_status: trio.TaskStatus[Peer]
     ) -> None:
-        async with open_peer(
+        async with open_peer_in(
+            NO_SERVER,
             config,
             network=self._host(place.ip).memory,
             wall=self._wall,

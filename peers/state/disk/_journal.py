@@ -2,6 +2,7 @@
 
 The peer's own part is written soon after each change, and the view (the parts of the other
 members) once a minute. A part with a lasting change is written and synced within two seconds.
+It is written at once, without a sync, if its owner asks for that because it may leave.
 Departed owners stay on disk while lookups show their instances, so a restart keeps these. Their
 parts are written soon after the departure.
 No-ops count as changes of the local part, but frequent ones may wait for a minute.
@@ -16,6 +17,7 @@ from typing import Protocol, TypeVar
 
 from gossamer.gossip import (
     Address,
+    BoundedMap,
     Event,
     Gossip,
     MeshLeft,
@@ -57,6 +59,9 @@ from ._saved_state import SavedState
 from ._schedule import Schedule
 
 K = TypeVar("K")
+
+# The owners that have recently asked whether the disk has their part.
+_ASKERS_LIMIT = 256
 
 WRITE_DELAY = 0.05
 """The seconds for which a disk gathers local changes into one write."""
@@ -201,6 +206,9 @@ class Journal:
         # The owners with lasting changes that are not synced yet, and whether these ended a
         # remote op.
         self._lasting: dict[str, bool] = {}
+        # Those that wait for the next write, and the heads that earlier ones got.
+        self._asking = BoundedMap[str, None](_ASKERS_LIMIT)
+        self._written_heads = BoundedMap[str, tuple[int, int]](_ASKERS_LIMIT)
         self.revision = 1
         """Grows with each change of the local part."""
         self.has_written_view = False
@@ -305,6 +313,23 @@ class Journal:
         owners = [owner for owner in self._own if owner in self._unwritten]
         changes = map(self._unwritten.pop_changes, owners)
         return [self._completed(change) for change in changes if change is not None]
+
+    def has_written(self, owner: str, head: tuple[int, int]) -> bool:
+        """Whether the disk is known to have a member's part; else `asked_batches` will have it."""
+        if self._written_heads.get(owner, (0, 0)) >= head:
+            return True
+        self._asking.keep(owner, None)
+        return False
+
+    def asked_batches(self) -> Iterator[WriteBatch]:
+        """Yield the parts that `has_written` has missed; stop reading if a write fails."""
+        parts = self._gossip.parts
+        heads = {owner: parts[owner].head for owner in self._asking if owner in parts}
+        self._asking.clear()
+        if heads and self._gossip.joined:
+            yield from self._part_batches(heads)
+            for owner, head in heads.items():
+                self._written_heads.keep(owner, head)
 
     def periodic_batches(self, now: float) -> Iterator[WriteBatch]:
         """Yield what is due: lasting changes, then the members or the view."""

@@ -23,17 +23,26 @@ import socket
 import sys
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
+from dataclasses import replace
 from math import inf
 from typing import Literal
 
 import h11
 import trio
 
-from gossamer.peers.model import Unavailable
-from gossamer.peers.system.process import GroupCommit, at_once, installation
+from gossamer.peers.model import BadInput, Conflict, Unavailable
+from gossamer.peers.system.process import (
+    UNSAVED,
+    Acknowledge,
+    Acknowledgement,
+    GroupCommit,
+    at_once,
+    installation,
+)
 
 from ._access_control import AccessControl, RemoteEnd
 from ._fast_path import PlainRequest, read_plain
+from ._handler_tools import read_securing
 from ._limits import HttpLimits, OpenConnections
 from ._messages import Answer, Handler, HttpError, Pending, Request, Response, Streamed
 from ._mounts import Site
@@ -68,9 +77,11 @@ class Connection:
         access: AccessControl | None,
         *,
         group_commit: GroupCommit | None,
+        acknowledge: Acknowledge | None,
         prepared: PreparedRequests,
     ) -> None:
         self._group_commit = group_commit
+        self._acknowledge = acknowledge
         self._stream = stream
         self._limits = limits
         self._counts = counts
@@ -164,6 +175,7 @@ class Connection:
         if not isinstance(head, PlainRequest):
             self._admission.check_framing(head)
         answer: Answer | None = None
+        acknowledgement: Acknowledgement | None = None
         try:
             handler, request = self._admission.admit(head)
         except HttpError as error:
@@ -174,7 +186,7 @@ class Connection:
         else:
             request.body = await self._receive_body(head)
             self._answering.since = trio.current_time()
-            answer = await self._handle(handler, request)
+            answer, acknowledgement = await self._handle(handler, request)
             if isinstance(head, PlainRequest) and isinstance(answer, Response):
                 self._admission.prepare(head, answer)
         if isinstance(answer, Pending):
@@ -193,6 +205,8 @@ class Connection:
                 return await self._send_stream(answer)
         if answer is None:
             return False
+        if acknowledgement is not None and acknowledgement.is_due and answer.status < 400:
+            answer = await self._when_safe(answer, acknowledgement)
         await self._respond(answer)
         return self._may_go_on()
 
@@ -306,22 +320,48 @@ class Connection:
 
     # Answering
 
-    async def _handle(self, handler: Handler, request: Request) -> Answer:
+    async def _handle(
+        self, handler: Handler, request: Request
+    ) -> tuple[Answer, Acknowledgement | None]:
         try:
             unpack(request, self._refusals)
+            acknowledgement = None if request.method == "GET" else self._follow_changes(request)
             if self._group_commit is None or request.method == "GET":
                 answer = handler(request)
             else:
                 answer = await self._group_commit.handle(handler, request)
             if not isinstance(answer, Response):
                 self._others.check_capacity(waits=isinstance(answer, Streamed) or answer.abandoned)
-            return answer
+            return answer, acknowledgement
         except HttpError as error:
-            return self._refusals.answer(error)
+            return self._refusals.answer(error), None
         except Unavailable as error:  # the peer stopped before the commit
-            return self._refusals.answer(HttpError(503, str(error)))
+            return self._refusals.answer(HttpError(503, str(error))), None
         except Exception:  # noqa: BLE001 - an error in one route must not end the peer
-            return self._failed(request.method)
+            return self._failed(request.method), None
+
+    def _follow_changes(self, request: Request) -> Acknowledgement | None:
+        if self._acknowledge is None:
+            return None
+        try:
+            return self._acknowledge(*read_securing(request))
+        except (BadInput, Conflict) as error:
+            status = 409 if isinstance(error, Conflict) else 400
+            raise HttpError(status, str(error), error.field) from None
+
+    async def _when_safe(self, response: Response, acknowledgement: Acknowledgement) -> Response:
+        """Return the response to a change when that is safe, or with the mark that it is not."""
+        self._expect("answer", self._limits.write_time, slack=self._limits.idle_time)
+        try:
+            # The change is made, so no limit may refuse this wait.
+            with self._others.answering(self, waits=True):
+                is_safe = await acknowledgement.wait()
+                await self._others.turns.admit_request()  # one write to the disk ends many waits
+        except Unavailable as error:
+            return self._refusals.answer(HttpError(503, str(error), error.field))
+        if is_safe:
+            return response
+        return replace(response, headers=(*response.headers, (UNSAVED.encode(), b"true")))
 
     def _failed(self, what: str) -> Response:
         if reason := installation.explain(sys.exception()):

@@ -9,14 +9,14 @@ for a change it must not be.
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial, wraps
-from typing import Annotated, Protocol, TypeVar
+from typing import Annotated, TypeVar
 
 import trio
 
 from gossamer.peers.model import read_region
 
 from ._messages import Answer, Handler, HttpError, Pending, Request, Response, Send, find_header
-from ._parsing import read_flag
+from ._parsing import parse_query, read_flag
 from ._router import Parameter
 
 _ANY = "*"
@@ -103,43 +103,30 @@ def _read(request: Request, header: bytes) -> Sequence[str] | None:
 # Changes that are answered when they are safe: on disk, or at other peers
 
 SECURING = (
-    Parameter("durable", "Respond when the change is on the peer's disk.", bool),
+    Parameter(
+        "durable",
+        "Respond when the peer's disk has synced the change; `false` skips the default wait.",
+        bool,
+    ),
     Parameter(
         "replicas",
-        "Respond when this many other peers have the change.",
+        "Respond when this many peers outside this web server have the change.",
         Annotated[int, ("minimum", 0), ("maximum", 100)],
     ),
 )
-Secured = Callable[[Response], Response | Pending]
+_SECURING_PAIR = re.compile(r"(?:^|&)((?:durable|replicas)(?:=[^&]*)?)(?=&|$)")
 
 
-class DurabilityWaiter(Protocol):
-    """Returns a function to await after a change; None if there is nothing to wait for."""
-
-    def __call__(
-        self, *, durable: bool | None, replicas: int | None
-    ) -> Callable[[], Awaitable[object]] | None:
-        """Raise an error if the peer cannot do this, before the change is made."""
-
-
-def read_securing(securing: DurabilityWaiter, request: Request) -> Secured:
-    """Return a function that delays an answer; call this before the change, since it may raise."""
-    query = request.arguments
-    replicas = None
+def read_securing(request: Request) -> tuple[bool | None, int | None]:
+    """Return `durable` and `replicas` of any API's request; None for one that is not given."""
+    if not (pairs := _SECURING_PAIR.findall(request.query)):
+        return None, None
+    query, replicas = parse_query("&".join(pairs), ("durable", "replicas")), None
     if "replicas" in query:
         if not (query["replicas"].isascii() and query["replicas"].isdigit()):
             raise HttpError(400, "replicas must be an integer from 0 to 100.", "replicas")
         replicas = int(query["replicas"][:9])
-    durable = read_flag(query, "durable") if "durable" in query else None
-    wait = securing(durable=durable, replicas=replicas)
-    if wait is None:
-        return lambda response: response
-    return lambda response: Pending(lambda: _answer(wait, response), abandoned=True, is_short=True)
-
-
-async def _answer(wait: Callable[[], Awaitable[object]], response: Response) -> Response:
-    await wait()
-    return response
+    return read_flag(query, "durable") if "durable" in query else None, replicas
 
 
 Error = TypeVar("Error", bound=Exception)

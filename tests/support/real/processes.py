@@ -3,6 +3,7 @@
 import http.client
 import json
 import os
+import re
 import selectors
 import signal
 import subprocess
@@ -12,6 +13,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -80,10 +82,18 @@ def everywhere(peers: "Sequence[P]", check: "Callable[[P], bool]", limit: float)
         eventually(partial(check, peer), limit, what=f"at {peer.name}")
 
 
+def _in_memory(program: Sequence[str], flags: Sequence[str]) -> dict[str, str]:
+    """Return the variable that lets a peer without a disk accept keys; 0.21.0 would misread it."""
+    files = [Path(value) for flag, value in pairwise(flags) if flag == "--config"]
+    has_disk = any(file.is_file() and re.search(b"data.dir", file.read_bytes()) for file in files)
+    is_this_version = list(program) in (GOSSAMER, GOSSAMER_ON_MACOS)
+    return {"GOSSAMER_DATA_DIR": "off"} if is_this_version and not has_disk else {}
+
+
 class RunningPeer:
     """A `gossamer run` process; it serves when the constructor returns, unless `serves` is false.
 
-    Without a name, the peer chooses its default name.
+    Without a name, the peer chooses its default name. Without a disk, it keeps keys in memory.
     """
 
     def __init__(
@@ -105,7 +115,7 @@ class RunningPeer:
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=log,
-                env={**os.environ, "PYTHONUNBUFFERED": "1"},
+                env={**_in_memory(program, flags), **os.environ, "PYTHONUNBUFFERED": "1"},
             )
         if serves:
             self.await_ready()

@@ -72,6 +72,8 @@ class GrpcClient:
         self._sent = _Sent()
         self._stream = GrpcStream(self._call, self._sent)
         self.headers: dict[str, str] = {}
+        self.last_headers: dict[str, str] = {}
+        """Those of the last answer."""
         self.refusal = ""
         """The sentence with which the peer has ended the stream."""
 
@@ -79,7 +81,9 @@ class GrpcClient:
         """Send a request, and return the answer."""
         message = encode(type_, body or json.dumps(fields).encode(), self.headers)
         call = self._front.grpc.calls["/Request/request"]
-        return decode(await call(self._call, message))
+        answer = await call(self._call, message)
+        self.last_headers = dict(read_payload(answer).headers)
+        return decode(answer)
 
     async def connect(self, **fields: Any) -> None:
         """Begin the stream."""

@@ -209,6 +209,8 @@ async def open_peer_lab(
 ) -> AsyncIterator[HttpLab]:
     """Serve a peer's native API until the block ends."""
     operator = peer if access is None else access.guard_operator(peer)
-    front = HttpFront([NativeMount(operator, limits)], access=access)
+    front = HttpFront(
+        [NativeMount(operator, limits)], access=access, acknowledge=peer._saving.acknowledge
+    )
     async with serve_lab(front.server(peer)) as lab:
         yield lab

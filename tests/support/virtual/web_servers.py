@@ -79,7 +79,7 @@ class Server:
         keeper.register(self.service, port=8000)
         self.keeper = keeper
         if former is not None:
-            await keeper.secure(replicas=1)
+            await keeper._reach_any_peer()
             await former.leave()
 
     async def _stop_workers(self, count):

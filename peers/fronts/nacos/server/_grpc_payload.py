@@ -128,10 +128,15 @@ def _count_values(body: bytes) -> None:
     raise Oversized(f"a message may have at most {_VALUES_MOST} values; split it into several")
 
 
-def write_payload(type: str, fields: Mapping[str, object] | bytes) -> bytes:
+def write_payload(
+    type: str, fields: Mapping[str, object] | bytes, headers: Mapping[str, str] | None = None
+) -> bytes:
     """Return a message; `fields` may be JSON already."""
     body = fields if isinstance(fields, bytes) else encode_json(fields)
-    return _field(2, _field(3, type.encode())) + _field(3, _field(2, body))
+    metadata = _field(3, type.encode())
+    for name, value in (headers or {}).items():
+        metadata += _field(7, _field(1, name.encode()) + _field(2, value.encode()))
+    return _field(2, metadata) + _field(3, _field(2, body))
 
 
 def _fields(data: bytes, most: int = _FIELDS_MOST) -> Iterator[tuple[int, bytes]]:

@@ -9,6 +9,7 @@ from gossamer.peers.model import BadInput, GossamerError, TooLarge
 from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.grpc import GrpcCall
 from gossamer.peers.system.http import HttpError, Pacer, current_caller, shorten, take_turn
+from gossamer.peers.system.process import UNSAVED, Acknowledge
 
 from ._config_routes import check_kept
 from ._config_store import CAS_FAILED, ConfigStore
@@ -53,8 +54,14 @@ class Requests:
     """Answers requests with the services and configurations of the mesh."""
 
     def __init__(
-        self, catalog: Catalog, naming: Naming, settings: ConfigStore, clients: Clients
+        self,
+        catalog: Catalog,
+        naming: Naming,
+        settings: ConfigStore,
+        clients: Clients,
+        acknowledge: Acknowledge | None,
     ) -> None:
+        self._acknowledge = acknowledge
         self._catalog = catalog
         self._naming = naming
         self._settings = settings
@@ -104,8 +111,8 @@ class Requests:
                 return write_payload(kind, _error(*_STARTING))
             kind, act = self._table[payload.type]
             client.identify(token := payload.token())
-            answer = _success(await act(_Request(client, payload.fields, token)))
-            return write_payload(kind, await encode_in_steps(answer, Pacer()))
+            answer, headers = await self._act_safely(act, _Request(client, payload.fields, token))
+            return write_payload(kind, await encode_in_steps(answer, Pacer()), headers)
         except Oversized as error:
             return refuse(400, str(error))
         except Malformed:
@@ -122,6 +129,16 @@ class Requests:
             if error.field is not None:  # such as a limit that the peer has reached
                 return refuse(500, str(error))
             return write_payload(kind, _error(500, str(error)))
+
+    async def _act_safely(
+        self, act: Callable[[_Request], Awaitable[Answer]], request: _Request
+    ) -> tuple[Answer, Mapping[str, str]]:
+        """Return an answer when its changes are safe, or with the header that marks them."""
+        acknowledgement = None if self._acknowledge is None else self._acknowledge()
+        answer = _success(await act(request))
+        if acknowledgement is None or not acknowledgement.is_due or await acknowledgement.wait():
+            return answer, {}
+        return answer, {UNSAVED: "true"}
 
     def _check(self, call: GrpcCall) -> tuple[str, Answer]:
         found = self._catalog.condition()

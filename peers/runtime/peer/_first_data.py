@@ -1,0 +1,72 @@
+"""Refuses the first stored data of a mesh without any disk, where it would end with the peers.
+
+Only `gossamer run` does so, if its operator has said nothing about a data directory.
+
+- Stored data is a key that does not expire, or a permanent instance.
+- What steers traffic is exempt, since nobody may be kept from that: the peers' own keys, which hold
+  drains, rules and Nacos' edits, and the registrations of other registries' clients.
+- Once the mesh has had such data or a disk, a refusal would save nothing, so there is none.
+"""
+
+from collections.abc import Iterable, Mapping
+
+from gossamer.gossip import Gossip
+from gossamer.peers.model import ALL_NAMESPACES, OWN_SOURCES, Conflict, Instance, Registration
+from gossamer.peers.state.assembly import PeerState
+from gossamer.peers.state.records import member_has_disk
+
+_STEERING_KEYS = ("gossamer/", "nacos-protect/")
+_REFUSAL = (
+    "no peer of this mesh has a disk, so its keys and permanent instances would end with its"
+    " peers: start one with --data-dir DIR, or this one with --data-dir off to keep them in memory"
+)
+
+
+class FirstData:
+    """Checks the writes at one peer; each check raises `Conflict`."""
+
+    def __init__(self, gossip: Gossip, state: PeerState, *, needs_disk: bool) -> None:
+        self._gossip = gossip
+        self._state = state
+        self._needs_disk = needs_disk
+
+    def check_keys(self, keys: Iterable[str], fields: Mapping[str, object]) -> None:
+        """Check a write of values with these arguments."""
+        if not self._needs_disk or fields.get("ttl") or fields.get("instance"):
+            return
+        if not all(str(key).startswith(_STEERING_KEYS) for key in keys):
+            self.check()
+
+    def check_registration(self, wanted: Registration) -> None:
+        """Check a registration; an edit may steer traffic, and a source registers again."""
+        if _is_stored(wanted) and not (wanted.is_change or wanted.source in OWN_SOURCES):
+            self.check()
+
+    def check(self) -> None:
+        """Check a write of stored data; before the join, nothing is known about the mesh."""
+        if not (self._needs_disk and self._state.registry.readiness.joined):
+            return
+        has_disk = any(member_has_disk(each) for each in self._gossip.members.values())
+        if not (has_disk or self._has_keys() or self._has_instances()):
+            raise Conflict(_REFUSAL, field="data_dir")
+        self._needs_disk = False
+
+    def _has_keys(self) -> bool:
+        return any(
+            each.expires_at is None
+            and each.instance is None
+            and not each.key.startswith(_STEERING_KEYS)
+            for each in self._state.kv.start().items("")
+        )
+
+    def _has_instances(self) -> bool:
+        registry = self._state.registry
+        return any(
+            _is_stored(instance)
+            for service in registry.each_service(ALL_NAMESPACES)
+            for instance in registry.lookup(service.name, all=True, portless=True)
+        )
+
+
+def _is_stored(instance: Instance | Registration) -> bool:
+    return bool(instance.permanent) and not instance.foreign

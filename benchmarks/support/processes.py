@@ -18,7 +18,7 @@ PROGRAM = "from gossamer.cli import main; main()"
 
 
 @contextmanager
-def running(side: Side, *flags: str) -> Iterator["RunningPeer"]:
+def running(side: Side, *flags: str, program: str = PROGRAM) -> Iterator["RunningPeer"]:
     """Run a peer of a checkout as users do."""
     # Not at the top: measured processes import this module too.
     from real.processes import RunningPeer
@@ -28,8 +28,8 @@ def running(side: Side, *flags: str) -> Iterator["RunningPeer"]:
             Path(logs),
             "",
             *("--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", *flags),
-            prefix=("env", f"PYTHONPATH={side.root / 'src'}"),
-            program=(side.python, "-c", PROGRAM),
+            prefix=("env", f"PYTHONPATH={side.root / 'src'}", *side.in_memory),
+            program=(side.python, "-c", program),
         )
         try:
             yield peer

@@ -164,7 +164,7 @@ def test_all_workers_follow_the_settings_and_never_use_defaults(way, tmp_path):
 
 @outside_ci
 def test_the_first_read_of_the_guide_to_keys_tells_unknown_from_unset(tmp_path):
-    [block] = (block for block in code_blocks(manual_page("kv.md"), "python") if "joined" in block)
+    [block] = (block for block in code_blocks(manual_page("kv.md"), "python") if "reasons" in block)
     program = block.replace("10.0.0.7", "127.0.0.1")
     (tmp_path / "read.py").write_text(program + "print('host', host)")
     save_files(tmp_path, "embedded")

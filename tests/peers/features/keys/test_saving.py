@@ -1,5 +1,6 @@
 """One rule decides when a request gets its response, at every interface."""
 
+import json
 import logging
 import sqlite3
 from contextlib import asynccontextmanager
@@ -227,7 +228,7 @@ async def test_nacos_grpc_follows_the_rule(autojump_clock):
 
 async def test_a_command_prints_the_mark_once(tmp_path, autojump_clock):
     file = tmp_path / "keys.json"
-    file.write_text(str([{"key": f"k{n}", "value": "MQ=="} for n in range(3)]).replace("'", '"'))
+    file.write_text(json.dumps([{"key": f"k{n}", "value": "MQ==", "flags": 0} for n in range(70)]))
     async with serving() as (ports, _):
         for words in (["kv", "put", "a", "1"], ["kv", "import", str(file)]):
             outcome = await run_over(ports.native, *words)

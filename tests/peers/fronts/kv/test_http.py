@@ -16,6 +16,7 @@ from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.fronts.kv import KeyValueMount, NoLocks
 from gossamer.peers.model import KV_VALUE_BYTES, Reason
 from gossamer.peers.runtime.access import Authenticator
+from gossamer.peers.runtime.peer import http_front
 from gossamer.peers.runtime.peer._fronts_and_sources import http_front
 from gossamer.peers.system.http import HttpFront
 
@@ -40,7 +41,8 @@ async def peer() -> AsyncIterator[Peer]:
 
 @pytest.fixture
 async def lab(peer: Peer) -> AsyncIterator[HttpLab]:
-    async with serve_lab(HttpFront([KeyValueMount(peer.kv), NoLocks()]).server(peer)) as lab:
+    front = HttpFront([KeyValueMount(peer.kv), NoLocks()], acknowledge=peer._saving.acknowledge)
+    async with serve_lab(front.server(peer)) as lab:
         yield lab
 
 
@@ -371,7 +373,7 @@ async def test_a_write_can_wait_for_the_disk(
     assert (await wire.get("/v1/kv/a")).status == 404
     async with open_town() as town:
         peer = await town.start(1, data_dir=tmp_path)
-        async with serve_lab(HttpFront([KeyValueMount(peer.kv)]).server(peer)) as lab:
+        async with serve_lab(http_front(peer).server(peer)) as lab:
             wire = lab.connect()
             for key in "ab":
                 assert (await wire.ask("PUT", f"/v1/kv/{key}?durable=true", b"1")).status == 201

@@ -113,11 +113,14 @@ class KeyValueAccess(Protocol):
         expected: Expected,
         *,
         within: float = CAS_WITHIN,
+        is_secured: bool = False,
         **fields: Unpack[CasFields],
     ) -> KeyValue | None:
         """Write a value by compare-and-set, or delete the key if it is None; return the write.
 
         The result is None if there was nothing to delete.
+        With `is_secured`, it raises if this peer has no capacity for the copy that `securing`
+        needs.
         Raises the errors of `put`. After `Unavailable` for `cas`, the write may have been made.
         """
         ...

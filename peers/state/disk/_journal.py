@@ -17,7 +17,6 @@ from typing import Protocol, TypeVar
 
 from gossamer.gossip import (
     Address,
-    BoundedMap,
     Event,
     Gossip,
     MeshLeft,
@@ -37,6 +36,7 @@ from gossamer.peers.state.records import (
     has_lasting,
 )
 
+from ._asked_parts import AskedParts
 from ._content import PartChange, WriteBatch
 from ._identity import StoredIdentity
 from ._layered_mapping import LayeredMapping
@@ -59,9 +59,6 @@ from ._saved_state import SavedState
 from ._schedule import Schedule
 
 K = TypeVar("K")
-
-# The owners that have recently asked whether the disk has their part.
-_ASKERS_LIMIT = 256
 
 WRITE_DELAY = 0.05
 """The seconds for which a disk gathers local changes into one write."""
@@ -206,9 +203,7 @@ class Journal:
         # The owners with lasting changes that are not synced yet, and whether these ended a
         # remote op.
         self._lasting: dict[str, bool] = {}
-        # Those that wait for the next write, and the heads that earlier ones got.
-        self._asking = BoundedMap[str, None](_ASKERS_LIMIT)
-        self._written_heads = BoundedMap[str, tuple[int, int]](_ASKERS_LIMIT)
+        self.asked = AskedParts()
         self.revision = 1
         """Grows with each change of the local part."""
         self.has_written_view = False
@@ -314,22 +309,14 @@ class Journal:
         changes = map(self._unwritten.pop_changes, owners)
         return [self._completed(change) for change in changes if change is not None]
 
-    def has_written(self, owner: str, head: tuple[int, int]) -> bool:
-        """Whether the disk is known to have a member's part; else `asked_batches` will have it."""
-        if self._written_heads.get(owner, (0, 0)) >= head:
-            return True
-        self._asking.keep(owner, None)
-        return False
-
     def asked_batches(self) -> Iterator[WriteBatch]:
-        """Yield the parts that `has_written` has missed; stop reading if a write fails."""
+        """Yield the parts whose owners wait for them; stop reading if a write fails."""
         parts = self._gossip.parts
-        heads = {owner: parts[owner].head for owner in self._asking if owner in parts}
-        self._asking.clear()
+        heads = {owner: parts[owner].head for owner in self.asked.take() if owner in parts}
         if heads and self._gossip.joined:
             yield from self._part_batches(heads)
             for owner, head in heads.items():
-                self._written_heads.keep(owner, head)
+                self.asked.note_written(owner, head)
 
     def periodic_batches(self, now: float) -> Iterator[WriteBatch]:
         """Yield what is due: lasting changes, then the members or the view."""

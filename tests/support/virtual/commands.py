@@ -43,6 +43,9 @@ class _Replay:
     def getsockname(self):
         return "127.0.0.1", 50_000
 
+    def pending(self):
+        return True  # as if the peer had closed it, so that it is not reused
+
     def close(self, *_):
         pass
 

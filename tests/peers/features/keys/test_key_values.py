@@ -28,6 +28,7 @@ async def test_two_programs_share_keys_and_follow_them(autojump_clock: MockClock
             found = await anext(watch)
             assert (found.key, found.text, found.by) == ("app/b", "2", "deploy")
             assert await one.kv.changed("app/", index) == one.kv.index
+            await mesh.agreed()
             assert two.kv.delete("app/a")
             found = await anext(watch)
             assert (found.key, found.is_deleted) == ("app/a", True)

@@ -245,11 +245,11 @@ async def test_a_worker_does_not_inherit_the_loss_of_its_own_server(autojump_clo
         await until(lambda: all_marked([first, *server.peers]), 60, interval=1)
 
 
-async def test_a_sibling_confirms_a_write(autojump_clock):
+async def test_a_worker_hands_its_writes_to_siblings_if_there_is_nobody_else(autojump_clock):
     async with open_server_town() as town:
         server = await start_server(town)
         server.workers[0].kv.put("order", "1")
-        await server.workers[0].secure(replicas=2)
+        await server.workers[0].leave()
         assert all(peer.kv.get("order") for peer in server.peers)
 
 

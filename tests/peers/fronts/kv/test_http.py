@@ -16,7 +16,6 @@ from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.fronts.kv import KeyValueMount, NoLocks
 from gossamer.peers.model import KV_VALUE_BYTES, Reason
 from gossamer.peers.runtime.access import Authenticator
-from gossamer.peers.runtime.peer import http_front
 from gossamer.peers.runtime.peer._fronts_and_sources import http_front
 from gossamer.peers.system.http import HttpFront
 

@@ -100,8 +100,7 @@ async def test_handlers_read_what_is_described_and_nothing_else(peer: Peer) -> N
         described = {each.name for each in contract.query}
         fields = set(getattr(contract.body, "__annotations__", ()))
         query, body = NotedQuery(), Noted()
-        # Without a data directory, a true `durable` is refused before the rest is read.
-        valid = {"durable": "false", "cas": "0", "sort": "service", "region": "", "from": ""}
+        valid = {"cas": "0", "sort": "service", "region": "", "from": ""}
         query.update({name: valid.get(name, "1") for name in described})
         body.update({name: samples.get(name) for name in fields})
         request = Request(
@@ -117,7 +116,8 @@ async def test_handlers_read_what_is_described_and_nothing_else(peer: Peer) -> N
         with suppress(HttpError):
             route.handler(request)
         by_server = route.namespace.query if route.namespace else ()
-        assert query.names | {*by_server} == described, route.pattern
+        securing = {"durable", "replicas"} & described  # the server reads them too
+        assert query.names | {*by_server, *securing} == described, route.pattern
         assert body.names | ({*IGNORED, *by_server} & fields) == fields, route.pattern
 
 
@@ -144,7 +144,7 @@ async def test_a_peer_answers_as_described_whatever_is_asked(town: Town, tmp_pat
     """Schemathesis makes 1,000 valid and invalid requests from the description."""
     (tmp_path / "schemathesis.toml").write_text(SETTINGS)
     peer = await town.start(1)
-    front = HttpFront(_mounts(peer, NativeLimits(wait=0.01)))
+    front = HttpFront(_mounts(peer, NativeLimits(wait=0.01)), acknowledge=peer._saving.acknowledge)
     async with trio.open_nursery() as nursery:
         listen = partial(front.server(peer).listen, "127.0.0.1", 0)
         host, port = await nursery.start(listen)

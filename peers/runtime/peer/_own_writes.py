@@ -3,12 +3,14 @@
 What the peer publishes by itself, as in a takeover, is not noted, since nobody was promised it.
 """
 
+from collections.abc import Iterable
 from contextvars import ContextVar
 
 import trio
 
-from gossamer.gossip import Gossip, slotted
-from gossamer.peers.state.records import has_lasting
+from gossamer.gossip import Gossip, Operation, slotted
+from gossamer.peers.state.records import MAINTENANCE, REMOTE_OPS, family_of, has_lasting
+from gossamer.peers.state.registry import decode_remote_op
 
 
 @slotted
@@ -55,10 +57,28 @@ class OwnWrites:
         if part.version == version:
             return
         operations = part.since(version)
-        if has_lasting(part.records.items() if operations is None else operations):
+        if self._has_lasting(part.records.items() if operations is None else operations):
             self.note_lasting()
         else:
             note_request(is_lasting=False)
+
+    @property
+    def holds_lasting(self) -> bool:
+        """Whether the peer has a record that should outlive it; its maintenance need not."""
+        records = self._gossip.parts[self._gossip.name].records
+        return self._has_lasting(each for each in records.items() if each[0] != MAINTENANCE)
+
+    def _has_lasting(self, operations: Iterable[Operation]) -> bool:
+        return has_lasting(each for each in operations if not self._is_routine(*each))
+
+    def _is_routine(self, key: str, value: bytes | None) -> bool:
+        """Whether a remote op is no decision about another peer's instance, as a drain here is."""
+        if family_of(key) != REMOTE_OPS:
+            return False
+        if value is None:
+            return True
+        remote_op = decode_remote_op(value)
+        return remote_op.owner == self._gossip.name or remote_op.is_expiry
 
     def note_lasting(self) -> None:
         """Note a lasting change."""

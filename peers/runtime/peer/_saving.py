@@ -19,7 +19,6 @@ import trio
 
 from gossamer.gossip import Backoff, Gossip, Reason
 from gossamer.peers.model import BadInput, Conflict, RegistryConfig, Unavailable
-from gossamer.peers.state.records import MAINTENANCE, has_lasting
 from gossamer.peers.system.log import logger
 
 from ._durability import LOOK_AGAIN, confirmed
@@ -217,10 +216,8 @@ class Saving:
         )
 
     def _would_lose(self) -> bool:
-        if self._life.disk is not None or self._saved >= self._life.writes.lasting:
-            return False
-        records = self._gossip.parts[self._gossip.name].records
-        return has_lasting(each for each in records.items() if each[0] != MAINTENANCE)
+        writes = self._life.writes
+        return self._life.disk is None and self._saved < writes.lasting and writes.holds_lasting
 
     def _report_loss(self) -> None:
         gossip = self._gossip

@@ -96,7 +96,7 @@ async def test_a_job_without_lasting_writes_or_with_a_disk_closes_at_once(autoju
     async with seed_down() as town:
         began = trio.current_time()
         async with job(town) as peer:
-            peer.register("orders", port=80)
+            peer.deregister("orders", peer.register("orders", port=80).id, drain=5)
             peer.begin_maintenance()
         async with job(town, data_dir=tmp_path) as peer:
             peer.kv.put("a", "1")

@@ -133,6 +133,21 @@ async def test_a_registration_does_not_wait_even_beside_a_key_that_does(name, au
         assert (reply.status // 100, MARK in reply.headers, took) == (2, False, 0)
 
 
+async def test_the_routine_of_an_own_instance_has_no_mark(autojump_clock):
+    one = "/v1/services/orders/instances/b"
+    async with serving() as (ports, _):
+        await ask(ports, LASTING["key"])
+        for method, target, body in (
+            ("PUT", f"{one}/status", {"status": "OUT_OF_SERVICE"}),
+            ("DELETE", f"{one}/status", None),
+            ("DELETE", f"{one}?drain=5", None),
+            ("DELETE", one, None),
+        ):
+            assert MARK not in (await ask(ports, REGISTRATIONS["lease"]))[0].headers
+            reply, _ = await ask(ports, ("native", method, target, body))
+            assert (reply.status, MARK in reply.headers) == (200, False), target
+
+
 async def test_a_hanging_disk_delays_only_lasting_changes(tmp_path, monkeypatch, autojump_clock):
     async with serving(data_dir=tmp_path) as (ports, _):
         hanging_disk(ports.peer, monkeypatch)

@@ -9,7 +9,14 @@ from contextvars import ContextVar
 import trio
 
 from gossamer.gossip import Gossip, Operation, slotted
-from gossamer.peers.state.records import MAINTENANCE, REMOTE_OPS, family_of, has_lasting
+from gossamer.peers.state.records import (
+    MAINTENANCE,
+    REMOTE_OPS,
+    RecordRefused,
+    RecordUnknown,
+    family_of,
+    has_lasting,
+)
 from gossamer.peers.state.registry import decode_remote_op
 
 
@@ -77,7 +84,10 @@ class OwnWrites:
             return False
         if value is None:
             return True
-        remote_op = decode_remote_op(value)
+        try:
+            remote_op = decode_remote_op(value)
+        except (RecordRefused, RecordUnknown):
+            return True  # it is from an earlier life
         return remote_op.owner == self._gossip.name or remote_op.is_expiry
 
     def note_lasting(self) -> None:

@@ -15,7 +15,9 @@ import trio
 from releases.versions import extract
 from virtual.whole_peers import until
 
-from gossamer import PeerConfig, open_peer
+from gossamer import PeerConfig
+from gossamer.peers.runtime.peer import open_peer_in
+from gossamer.peers.runtime.settings import NO_SERVER
 from gossamer.testing import memory_mesh
 
 _SETTINGS = {
@@ -60,7 +62,7 @@ def restart(recorded, tmp_path):
                 settings = {"name": name, "data_dir": tmp_path / name, **_SETTINGS[name]}
                 if "bridge" in settings:
                     settings |= {"bridge_key_file": tmp_path / "bridges.key", "routed": True}
-                opening = open_peer(PeerConfig(**settings), network=host, wall=wall)
+                opening = open_peer_in(NO_SERVER, PeerConfig(**settings), network=host, wall=wall)
                 peers.append(await stack.enter_async_context(opening))
             yield peers
         assert not list(tmp_path.glob("*/registry.db.*.*")), "a database was set aside"

@@ -3,21 +3,24 @@
 What the peer publishes by itself, as in a takeover, is not noted, since nobody was promised it.
 """
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from contextvars import ContextVar
 
 import trio
 
 from gossamer.gossip import Gossip, Operation, slotted
 from gossamer.peers.state.records import (
+    ANY_PEER,
     MAINTENANCE,
     REMOTE_OPS,
     RecordRefused,
     RecordUnknown,
     family_of,
     has_lasting,
+    instance_record_key,
+    names_in,
 )
-from gossamer.peers.state.registry import decode_remote_op
+from gossamer.peers.state.registry import RemoteOpKind, decode_remote_op
 
 
 @slotted
@@ -76,10 +79,11 @@ class OwnWrites:
         return self._has_lasting(each for each in records.items() if each[0] != MAINTENANCE)
 
     def _has_lasting(self, operations: Iterable[Operation]) -> bool:
-        return has_lasting(each for each in operations if not self._is_routine(*each))
+        changes = dict(operations)
+        return has_lasting(each for each in changes.items() if not self._is_routine(*each, changes))
 
-    def _is_routine(self, key: str, value: bytes | None) -> bool:
-        """Whether a remote op is no decision about another peer's instance, as a drain here is."""
+    def _is_routine(self, key: str, value: bytes | None, changed: Container[str]) -> bool:
+        """Whether a remote op only tidies up, or ends an instance that this peer has had too."""
         if family_of(key) != REMOTE_OPS:
             return False
         if value is None:
@@ -88,7 +92,10 @@ class OwnWrites:
             remote_op = decode_remote_op(value)
         except (RecordRefused, RecordUnknown):
             return True  # it is from an earlier life
-        return remote_op.owner == self._gossip.name or remote_op.is_expiry
+        me, own_key = self._gossip.name, instance_record_key(names_in(key, value))
+        is_own = own_key in changed or own_key in self._gossip.parts[me].records
+        ends_own = is_own and remote_op.kind is RemoteOpKind.REMOVE and remote_op.owner != ANY_PEER
+        return ends_own or remote_op.owner == me or remote_op.is_expiry
 
     def note_lasting(self) -> None:
         """Note a lasting change."""

@@ -29,7 +29,7 @@ docs/contributing/instance-life.md shows the states of an instance, and its grac
 
 from ._change_notifier import InstanceChange as InstanceChange
 from ._registry import Registry as Registry
-from .entries import decode_remote_op as decode_remote_op
+from .entries import RemoteOpKind as RemoteOpKind, decode_remote_op as decode_remote_op
 from .lookups import (
     DegradedAnswers as DegradedAnswers,
     PackedInstance as PackedInstance,

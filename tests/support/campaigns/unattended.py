@@ -27,7 +27,9 @@ import trio
 from trio.testing import MockClock
 from virtual.whole_peers import PORT, schedule_by_seed, vanish, wall
 
-from gossamer.peers import PeerConfig, open_peer
+from gossamer.peers import PeerConfig
+from gossamer.peers.runtime.peer import open_peer_in
+from gossamer.peers.runtime.settings import NO_SERVER
 from gossamer.peers.state.history import EventLog
 from gossamer.simulations import open_memory_network
 
@@ -155,7 +157,7 @@ class _Fleet:
 
     async def _serve(self, config, host, task_status):
         rng = Random(self._rng.random())
-        async with open_peer(config, network=host, wall=wall, rng=rng) as peer:
+        async with open_peer_in(NO_SERVER, config, network=host, wall=wall, rng=rng) as peer:
             task_status.started(peer)
             await peer.left()
 

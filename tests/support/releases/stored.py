@@ -10,7 +10,9 @@ from pathlib import Path
 import pytest
 import trio
 
-from gossamer import PeerConfig, open_peer
+from gossamer import PeerConfig
+from gossamer.peers.runtime.peer import open_peer_in
+from gossamer.peers.runtime.settings import NO_SERVER
 from gossamer.simulations.sweep import make_plan, tabulate
 from gossamer.testing import memory_mesh
 from releases.versions import extract
@@ -38,7 +40,9 @@ async def open_recorded_peers(directory, settings_by_name, *, at):
             config = PeerConfig(name=name, data_dir=directory / name, **settings)
             host = host_at(settings["bind"].rpartition(":")[0])
             peers.append(
-                await stack.enter_async_context(open_peer(config, network=host, wall=wall))
+                await stack.enter_async_context(
+                    open_peer_in(NO_SERVER, config, network=host, wall=wall)
+                )
             )
         yield peers
 

@@ -552,7 +552,8 @@ def test_event_loops_await_it(peer, run):
             index = program.kv.index
             peer.kv.put("app/a", "1")
             assert await program.kv.changed("app/", index, timeout=20) > index
-            await program.secure()
+            with pytest.raises(Unavailable, match="no other peer has it"):
+                await program.secure()
             await program.leave()
             assert not program.is_running
 

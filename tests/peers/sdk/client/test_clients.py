@@ -128,6 +128,7 @@ def test_a_client_learns_why_a_peer_doubts_its_answers() -> None:
                 for each in (value, *client.kv.items("limits/"), *client.kv.history("limits/a")):
                     assert [reason.code for reason in each.reasons] == ["not-joined"]
         finally:
+            peer.abort()  # its key is lost
             peer.close()
 
 
@@ -298,6 +299,7 @@ def test_a_watch_of_keys_goes_on_at_the_next_peer() -> None:
             watch.close()
             assert list(watch) == []
     finally:
+        second.abort()  # its last keys are lost
         second.close()
         first.close()
 

@@ -9,8 +9,10 @@ import trio
 from virtual.instant_mesh import InstantMesh
 from virtual.whole_peers import PORT, alive, schedule_by_seed, until, wall
 
-from gossamer import PeerConfig, PeerInfo, open_peer
+from gossamer import PeerConfig, PeerInfo
 from gossamer.peers.model import Drain, Selector
+from gossamer.peers.runtime.peer import open_peer_in
+from gossamer.peers.runtime.settings import NO_SERVER
 from gossamer.simulations import open_memory_network
 
 pytestmark = pytest.mark.long
@@ -31,7 +33,8 @@ class SkewedHosts:
         ip = f"10.0.0.{number + 1}"
         seeds = [f"10.0.0.{through + 1}:{PORT}"] if number else []
         peer = await self._stack.enter_async_context(
-            open_peer(
+            open_peer_in(
+                NO_SERVER,
                 PeerConfig(name=f"p{number}", bind=f"{ip}:{PORT}", join=seeds),
                 network=self._network.host(ip),
                 wall=lambda: wall() + self.offsets[number],

@@ -41,7 +41,7 @@ class Fleet:
             server = Server(self.town, number, join, self.rng, f"shop{number}")
             self.hosts[number] = (await server.start(self.rng.randint(2, 4))).peers
         else:
-            disk = self.disks / str(number) if self.rng.random() < 0.2 else None
+            disk = self.disks / str(number) if self.rng.random() < 0.2 and self.disks else None
             # The alphabet is no order of age.
             name = f"{self.rng.choice('abc')}{number}"
             peer = await self.town.start(number, name=name, join=join, data_dir=disk)
@@ -102,3 +102,15 @@ async def split_a_fleet(seed, disks):
 @pytest.mark.parametrize("seed", trial_seeds(200, quick=4))
 def test_exactly_one_side_decides(seed, tmp_path):
     run_seeded(seed, split_a_fleet, seed, tmp_path)
+
+
+@pytest.mark.parametrize(("peers", "is_server_older"), [(3, False), (1, True)])
+async def test_a_killed_web_server_blocks_nobody(peers, is_server_older, autojump_clock):
+    async with open_server_town() as town:
+        fleet = Fleet(town, Random(1), disks=None)
+        kinds = [True, *[False] * peers] if is_server_older else [*[False] * peers, True]
+        for is_server in kinds:
+            await fleet.add(min(fleet.hosts, default=None), is_server=is_server)
+        fleet.kill(kinds.index(True) + 1)
+        await trio.sleep(_SETTLED)
+        assert await fleet.decides(fleet.hosts, "key")

@@ -154,7 +154,9 @@ def add_token(path: str, name: str, scopes: Sequence[str]) -> str:
     The file keeps its comments, owner and mode. Raises `BadInput` or `ConfigError`, and then leaves
     it unchanged.
     """
-    for scope in scopes:  # a pattern may have commas, so a list would pass for one
+    for scope in scopes:
+        check_text("scope", scope, LONGEST)
+        # A pattern may have commas, so a list would pass for one.
         if any(part.partition(":")[0].strip() in _SCOPES for part in scope.split(",")[1:]):
             raise BadInput("scopes", f"the scopes in {scope!r} need spaces in place of commas")
     token = secrets.token_hex(32)

@@ -79,6 +79,8 @@ def test_a_token_file_keeps_its_text_mode_owner_and_link(text):
         (OLD, 0o600, "old all", "tokens.toml already has [old]"),
         (OLD, 0o600, "ops raed", "Error: There is no scope 'raed'; did you mean read"),
         (OLD, 0o600, "ops register:a,register:b", "need spaces in place of commas"),
+        (OLD, 0o600, "ops kv:read:\x7f", "must not contain control characters"),
+        (OLD, 0o600, "ops kv:read:\udcff", "must not contain control characters"),
         (OLD, 0o600, "anonymous read", "for callers without a token"),
         (OLD, 0o600, "ops all --file missing/tokens.toml", "cannot be written (No such file"),
         (OLD, 0o644, "ops all", "chmod 600 tokens.toml"),

@@ -116,7 +116,9 @@ class Tcp(Client):
 
     def call(self, body=(), timeout=LIMIT, **order):
         with socket.create_connection((HOME, self.port), timeout) as connection:
-            connection.sendall(json.dumps(order).encode() + b"\n")
+            # In one segment with what follows: after a SYN cookie, Linux resets the connection
+            # if a full accept queue drops the first segment, and the second one finds room.
+            connection.sendall(json.dumps(order).encode() + b"\n", socket.MSG_MORE)
             for chunk in body:
                 connection.sendall(chunk)
             connection.shutdown(socket.SHUT_WR)

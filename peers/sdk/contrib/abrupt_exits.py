@@ -39,8 +39,19 @@ def leave_before_exit(leave: Callable[[], None]) -> None:
             exit_now(status)
 
     os._exit = leave_and_exit
+    if (celery := sys.modules.get("celery.signals")) is not None:
+        celery.worker_process_shutdown.connect(_survive_second_sigterm)
     if not WINDOWS and _is_terminated_by_parent():  # there `terminate` sends no signal
         _leave_on_sigterm(leave)
+
+
+def _survive_second_sigterm(**_: object) -> None:
+    """Let a child of Celery reach `os._exit`.
+
+    Its first SIGTERM removes its handler. It then reports its end, and its parent sends another.
+    """
+    if signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 
 
 def _leave_in_time(leave: Callable[[], None]) -> None:

@@ -28,4 +28,6 @@ def bind_error(field: str, host: str, port: int, error: Exception) -> ConfigErro
         case _:
             cause = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
             reason = f"{field} {format_address((host, port))} cannot be used ({cause})"
-    return ConfigError(field, compose(f"{reason}: choose another with ", the_setting(field)))
+    refusal = ConfigError(field, compose(f"{reason}: choose another with ", the_setting(field)))
+    refusal.is_in_use = is_taken(error)
+    return refusal

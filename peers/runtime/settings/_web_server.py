@@ -12,6 +12,8 @@ class WebServer(NamedTuple):
     """The same in all its processes."""
     sibling: Address | None = None
     """Another of its peers, through which to join even if the seeds are down."""
+    is_stand_in: bool = False
+    """Whether it lacks the server's disk for now; it then refuses writes that must be durable."""
 
 
 NO_SERVER = WebServer(0)

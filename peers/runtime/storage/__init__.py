@@ -2,6 +2,7 @@
 
 from ._data_directory import (
     DataDirectory as DataDirectory,
+    kept_address as kept_address,
     kept_mesh as kept_mesh,
     kept_name as kept_name,
     kept_sign as kept_sign,

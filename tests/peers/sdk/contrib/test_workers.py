@@ -1,6 +1,7 @@
 """A helper's handle works in every process of a project, and none of them ends as `dead`."""
 
 import os
+import signal
 import subprocess
 import sys
 
@@ -170,6 +171,29 @@ def test_celery_tasks_call_by_name_with_the_handle_of_django(seed, tmp_path):
     assert not seed.knows("shop")
 
 
+_FLASK_TASKS = """
+from celery import Celery
+import web
+
+folders = dict.fromkeys(["data_folder_in", "data_folder_out", "control_folder"], "queue")
+app = Celery(broker="filesystem://", broker_transport_options=folders)
+call = app.task(web.call)
+"""
+
+
+@pytest.mark.parametrize("send", [pytest.param(os.kill, marks=pytest.mark.outside_ci), os.killpg])
+def test_the_last_children_of_celery_leave_the_mesh(seed, tmp_path, send):
+    """systemd and `timeout` signal the children too."""
+    (tmp_path / "jobs.py").write_text(_FLASK_TASKS)
+    python("-c", "from jobs import call; call.delay(); call.delay()")
+    with servers_in(tmp_path) as start:
+        worker = start("celery", "-A", "jobs", "worker", "-c2")
+        log = tmp_path / "servers.log"
+        eventually(lambda: log.read_text().count("] 1\n") == 2, 90)
+        send(worker.pid, signal.SIGTERM)
+        assert set(final_statuses(seed)) == {"left"}
+
+
 @needs("redis-server")
 @pytest.mark.parametrize("job", ["web.call", "shop.calls.call"])
 def test_rq_jobs_leave_the_mesh(seed, tmp_path, job):
@@ -308,12 +332,13 @@ def work():
     print("instances:", [len(peer.wait_for("orders", timeout=60)) for peer in handles], threads())
 
 Celery().task(work).apply(throw=True)
-create_app(**{settings})
+script = create_app(**{settings})
+print("script:", len(script.wait_for("orders", timeout=60)), script.config.data_dir)
 """
     with run_in_thread(PeerConfig(**settings)):
         output = python("-c", _FACTORY + program)
     assert "before use: 0\ninstances: [1, 1, 1] 1\n" in output
-    assert "and not the server, set GOSSAMER_OFFLINE=1" in output
+    assert "script: 1 None\n" in output
 
 
 @pytest.mark.parametrize("options", sampled(["-w2", "-w2 --preload"], in_ci=["-w2"]))

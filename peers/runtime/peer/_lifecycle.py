@@ -94,8 +94,8 @@ class Lifecycle:
         self.disk = disk
         self.refusal: str | None = None
         """Why this peer has ended itself, as the end of a sentence about it."""
-        release_guard = Observer(self._leave_if_seed_is_outdated)
-        followers = [*followers, own_address, release_guard, Observer(self._handle)]
+        release_guard = self._leave_if_seed_is_outdated
+        followers = [*followers, own_address, Observer(release_guard), Observer(self._handle)]
         self._lags: LagWatch = watch_lags()
         self._driver = Driver(
             gossip, endpoint, followers,

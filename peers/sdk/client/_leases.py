@@ -282,9 +282,7 @@ class Leases:
             self._note_id(subject, lease)
         found, own = topic.instance, lease.instance
         is_own = found is not None and (found.address, found.port) == (own.address, own.port)
-        # In maintenance, peers before 0.14.0 do not show the instance's own override.
-        if self._link.is_guest or not self._replica.host_in_maintenance:
-            lease.seen = found if is_own else None
+        lease.seen = found if is_own else None
         if found is None:
             lease.due = 0.0
             self.wake()

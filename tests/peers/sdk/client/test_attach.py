@@ -27,7 +27,7 @@ from gossamer import (
 )
 from gossamer.balance import Balancer
 from gossamer.client import AccessDenied, AsyncAttachedPeer, Unreachable, attach
-from gossamer.peers.fronts.native import _attach_session, _instance_routes
+from gossamer.peers.fronts.native import _attach_session
 from gossamer.peers.model import Drain, Sample
 from gossamer.peers.sdk.client import _peer_connection, _replica
 
@@ -468,6 +468,21 @@ def test_only_its_own_override_returns_after_a_restart_during_a_drain(
     assert (override and override.reason) == reason
 
 
+@pytest.mark.parametrize("reason", [None, "swap"])
+def test_only_its_own_override_returns_after_a_restart_during_maintenance(
+    peer, program, restart, reason
+):
+    program.register("orders", id="1", port=1)
+    lease = own_topic(program)
+    peer.begin_maintenance("kernel")
+    until(lambda: program._replica.host_in_maintenance)
+    if reason:
+        peer.set_status("orders", "1", "OUT_OF_SERVICE", reason=reason)
+    until(lambda: lease.seen.override and bool(lease.seen.override.hides) == bool(reason))
+    override = restart().find("orders", "1").override
+    assert (override and override.reason) == reason
+
+
 def test_a_cleared_override_does_not_return_at_a_restart(peer, program, restart):
     program.register("orders", id="1", port=1)
     own_topic(program)
@@ -579,16 +594,13 @@ def test_a_forked_process_has_its_own_connection_and_instances(peer, program):
     assert ids(program.lookup("orders")) == ["later", "parent"]
 
 
-@pytest.mark.parametrize("knows_causes", [True, False])
-def test_a_failing_program_is_deregistered_at_once(start, monkeypatch, knows_causes):
-    if not knows_causes:  # as a peer before 0.14.0
-        monkeypatch.setattr(_instance_routes, "_FAILED", _instance_routes._OWNER)
+def test_a_failing_program_is_deregistered_at_once(start):
     peer = start()
     with suppress(ZeroDivisionError), attach(http(peer), first_wait=20) as program:
         program.register("orders", port=1)
         raise ZeroDivisionError
     assert not peer.knows("orders")
-    assert [loss.why for loss in peer.info().lost_services] == ["failed"] * knows_causes
+    assert [loss.why for loss in peer.info().lost_services] == ["failed"]
 
 
 def test_the_oldest_name_without_a_watch_is_dropped_at_the_limit(peer, program, monkeypatch):

@@ -164,7 +164,6 @@ def main() -> None:
             open_network_lab(Path(directory)) as lab,
         ):
             seeds = start_seeds(lab, root, options.instances)
-            # Peers before 0.9.0 may fetch the registry twice even there.
             copy = min(counter(seeds[2:], name) for name in _MEASURES_OF_A_COPY)
             for case in options.cases:
                 lines = measure(lab, root, seeds, copy, case, options.instances, options.limit)

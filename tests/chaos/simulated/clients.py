@@ -5,7 +5,6 @@ addresses, send heartbeats through a balancer, edit, drain, and write keys with 
 """
 
 from collections.abc import Iterator
-from contextlib import suppress
 from random import Random
 
 from tests.chaos.checker import DRAINING
@@ -277,10 +276,8 @@ class SimulatedService(_Simulated, Service):
                 registry.heartbeat(*key, now)
             case "deregister":
                 registry.deregister(*key, now)
-            case "drain" if hasattr(registry, "end_drain"):
-                registry.deregister(*key, now, drain=_DRAIN_GRACE)
             case "drain":
-                self._clients.site.spawn(_drain_in_a_task(host, key))
+                registry.deregister(*key, now, drain=_DRAIN_GRACE)
             case "report":
                 if registry.report(*key, value, now=now).own_status == DRAINING:
                     raise host.version.model.NotFound("the report has no effect")
@@ -288,26 +285,3 @@ class SimulatedService(_Simulated, Service):
                 registry.clear_status(*key, now=now)
             case "override":
                 registry.set_status(*key, "OUT_OF_SERVICE", reason=value, now=now)
-
-
-def _drain_in_a_task(host: SimulatedHost, key: tuple[str, str]) -> Iterator[float]:
-    """Do what the runtime of releases up to 0.13.0 does if a member never confirms the drain."""
-    registry = host.registry
-    if registry.find(*key) is None:
-        registry.deregister(*key, host.process.now)
-        return
-    registry.report(*key, DRAINING, checks=(), now=host.process.now)
-
-    def finish() -> None:
-        with suppress(host.version.model.NotFound):
-            if registry.get(*key).own_status == DRAINING:
-                registry.deregister(*key, host.process.now)
-                host.process.drain()
-
-    host.before_leaving.append(finish)
-    yield _DRAIN_GRACE
-    while host.is_paused:
-        yield _READ_INTERVAL
-    if host.is_up and finish in host.before_leaving:
-        host.before_leaving.remove(finish)
-        finish()

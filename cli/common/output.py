@@ -68,6 +68,12 @@ def number(count: int, word: str) -> str:
 _DAY, _HOUR, _MINUTE = 86_400, 3_600, 60
 
 
+def some_names(names: Sequence[str], most: int = 20) -> str:
+    """Return the first names of a list, and how many more it has."""
+    more = f" and {len(names) - most} more" if len(names) > most else ""
+    return ", ".join(names[:most]) + more
+
+
 def moment(shown: str) -> str:
     """Return an ISO time in the local time zone, with the date unless that is today."""
     at = datetime.fromisoformat(shown).astimezone()

@@ -1,10 +1,14 @@
 """`gossamer traffic` and `gossamer canary`, with a real peer."""
 
+import subprocess
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 from real.command_line import gossamer
-from real.processes import RunningPeer, peers_in
+from real.processes import GOSSAMER, RunningPeer, eventually, peers_in
+
+from gossamer import attach
 
 pytestmark = pytest.mark.processes
 KEY = "gossamer/traffic/orders"
@@ -23,7 +27,9 @@ def test_a_canary_comes_and_goes(peer: RunningPeer) -> None:
     assert gossamer("traffic", "orders", "--timeout", "2s", http=peer.http).code == 0
     begun = gossamer("canary", "orders", "v2", "5%", http=peer.http)
     assert begun.out == 'orders: timeout = "2s", canary = "v2 5%"\n'
-    assert "do not follow traffic rules: DNS, HAProxy" in begun.err
+    assert "These ignore a canary: plain lookups" in begun.err
+    assert "Caddy follow only 0% and 100%" in begun.err
+    assert "Caddy" not in gossamer("canary", "orders", "v2", "100%", http=peer.http).err
     assert "No instance is v2" in begun.err
     peer.register("orders", "new", metadata={"version": "v2"})
     assert "No instance" not in gossamer("canary", "orders", "v2", "10", http=peer.http).err
@@ -118,3 +124,28 @@ def test_a_service_shows_the_default_failover_unless_it_is_exempt(peer: RunningP
     assert gossamer("traffic", "other/db", http=peer.http).code == 1
     gossamer("traffic", "stage/db", "--failover", "none", http=peer.http)
     assert gossamer("traffic", "stage/db", http=peer.http).code == 1
+
+
+def test_commands_and_attached_programs_follow_each_change_of_a_canary(peer, tmp_path):
+    peer.register("orders", "new", address="127.0.0.2", tags=["v2"])
+    (template := tmp_path / "weights.j2").write_text(
+        '{% for each in lookup("orders") if each.weight %}{{ each.id == "new" }} {% endfor %}'
+    )
+    rendered = tmp_path / "weights"
+    command = [*GOSSAMER, "render", template, rendered, "--http", peer.http]
+
+    def all_choose(is_new):
+        in_file = set(rendered.read_text().split()) if rendered.exists() else None
+        chosen = {attached.choose("orders").id == "new" for _ in range(50)}
+        return (in_file, chosen) == ({str(is_new)}, {is_new})
+
+    with subprocess.Popen(command) as render, attach(peer.http) as attached:
+        try:
+            for share, is_new in ("100%", True), ("0%", False):
+                assert gossamer("canary", "orders", "v2", share, http=peer.http).code == 0
+                eventually(partial(all_choose, is_new), 30)
+                for _ in range(8):
+                    chosen = gossamer("lookup", "orders", "--one", http=peer.http).out
+                    assert chosen.startswith("127.0.0.2:") is is_new
+        finally:
+            render.terminate()

@@ -255,13 +255,16 @@ def drain(
     gossamer drain orders 10.0.0.9:8080 --expires 1h
     gossamer undrain orders orders-1
 
-    See also 'gossamer deregister --drain' and, for a whole host, 'gossamer maintenance on'.
+    A restart of the instance ends the drain; 'gossamer maintenance on --instance' outlasts it.
+    See also 'gossamer deregister --drain'.
     """
     body = given_fields(status="OUT_OF_SERVICE", reason=reason, expires=expires)
     answer = _ask(peer, routes.set_status, service, id, body)
     _done(answer, as_json, service, id, "is OUT_OF_SERVICE")
     if not as_json:
         _note_if_emptied(PeerClient(peer), service)
+        lasting = suggest("maintenance on", instance=f"{answer['service']}/{answer['id']}")
+        note(f"A restart of it ends this drain; to keep it out, run: {lasting}")
 
 
 def _note_if_emptied(client: PeerClient, service: str) -> None:
@@ -278,7 +281,7 @@ def _note_if_emptied(client: PeerClient, service: str) -> None:
 def undrain(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
     """Remove the override of instance ID of SERVICE, and show its resulting status.
 
-    A drain of its host, zone or member still holds; 'gossamer maintenance off' ends that.
+    A maintenance that covers it still holds; 'gossamer maintenance off' ends that.
     """
     instance = _ask(peer, routes.clear_status, service, id)
     _done(instance, as_json, service, id, _describe_status(instance))

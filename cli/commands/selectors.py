@@ -1,4 +1,4 @@
-"""What `--host`, `--zone` and `--member` match, and what a user meant if they match nothing."""
+"""What selectors such as `--host` match, and what a user meant if they match nothing."""
 
 from __future__ import annotations
 
@@ -38,6 +38,8 @@ def find_instances(client: PeerClient, selector: Mapping[str, str]) -> Json:
     filters = dict(selectors)
     if "host" in filters:
         filters = {"q": f"address:{filters['host']}"}
+    elif "instance" in filters:
+        filters = {"service": filters["instance"].rpartition("/")[0]}
     result = search(client, filters)
     # A search also matches parts of names.
     result["instances"] = [
@@ -155,7 +157,10 @@ def _nearest(kind: str, name: str, known: set[tuple[str, str]]) -> tuple[str, st
         ratio = SequenceMatcher(None, name.lower(), selector[1].lower()).ratio()
         return ratio + (0.15 if selector[0] == kind else 0)
 
+    # An instance's name often contains a host or a member, and is no substitute for one.
     candidates = (
-        selector for selector in known if selector[0] == kind or similarity(selector) > 0.6
+        selector
+        for selector in known
+        if selector[0] == kind or (selector[0] != "instance" and similarity(selector) > 0.6)
     )
     return max(sorted(candidates), key=similarity, default=None)

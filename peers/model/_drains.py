@@ -1,4 +1,4 @@
-"""Drains: an operator takes a host, a zone or a member out of service, from any peer.
+"""Drains: an operator takes a host, zone, member or instance out of service, from any peer.
 
 A drain is a key such as `gossamer/drains/host/10.0.0.9` with the value `{"drain": REASON}`. So it
 outlives the peer that wrote it, can expire, and is replicated even by peers that ignore it.
@@ -9,6 +9,7 @@ need the capacity that values use up.
 """
 
 import json
+import re
 from typing import NamedTuple, Self
 
 from gossamer.gossip import late_dataclass
@@ -21,7 +22,7 @@ from ._key_value import KeyValue
 from ._validation import check_reason, check_text, clean_address, one_name
 
 DRAIN_KEYS = "gossamer/drains/"
-SELECTOR_KINDS = ("host", "zone", "member")
+SELECTOR_KINDS = ("host", "zone", "member", "instance")
 MAX_DRAINS = 1024
 _MAX_NAME_LENGTH = 255
 
@@ -45,7 +46,7 @@ def is_drain(key: str, value: bytes | None) -> bool:
 
 
 class Selector(NamedTuple):
-    """A host, a zone or a member."""
+    """A host, a zone, a member or an instance."""
 
     kind: str
     name: str
@@ -57,7 +58,15 @@ class Selector(NamedTuple):
             raise BadInput("kind", f"kind must be one of {', '.join(SELECTOR_KINDS)}")
         if kind == "host":
             return cls(kind, _normal_host(clean_address(name)))
-        return cls(kind, one_name(check_text(kind, name, _MAX_NAME_LENGTH)))
+        name = one_name(check_text(kind, name, _MAX_NAME_LENGTH))
+        if kind == "instance" and not re.fullmatch(r"[^/]+(/[^/]+){1,2}", name):
+            raise BadInput(kind, "instance must be SERVICE/ID or NAMESPACE/SERVICE/ID")
+        return cls(kind, name)
+
+    @classmethod
+    def of_instance(cls, service: str, id: str) -> Self:
+        """Return the selector of one instance, by the full name of its service."""
+        return cls("instance", one_name(f"{service}/{id}"))
 
     @property
     def key(self) -> str:
@@ -83,7 +92,8 @@ def selectors_at(
 def selectors_of(instance: Instance) -> list[Selector]:
     """Return the selectors that cover an instance; a permanent one does not run at its owner."""
     member = None if instance.permanent else instance.owner
-    return selectors_at(instance.address, instance.ip, instance.zone, member)
+    places = selectors_at(instance.address, instance.ip, instance.zone, member)
+    return [Selector.of_instance(instance.service, instance.id), *places]
 
 
 def own_override(instance: Instance) -> Override | None:
@@ -104,7 +114,7 @@ def _normal_host(host: str) -> str:
 
 @late_dataclass(frozen=True, slots=True)
 class Drain:
-    """A host, zone or member whose instances are `OUT_OF_SERVICE`; times are Unix seconds."""
+    """A host, zone, member or instance that is `OUT_OF_SERVICE`; times are Unix seconds."""
 
     kind: str
     name: str

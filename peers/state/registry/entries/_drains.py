@@ -1,4 +1,4 @@
-"""Applies the drains of hosts, zones and members to what lookups show.
+"""Applies the drains of hosts, zones, members and instances to what lookups show.
 
 Each peer applies them itself and changes no record. So a drain covers instances of any owner,
 including later ones, and their own overrides return when it ends.
@@ -114,8 +114,12 @@ class Drains:
             for drain in self._by_key.values()
         )
 
+    def name(self, subject: InstanceKey) -> bool:
+        """Return whether a drain names an instance itself."""
+        return bool(self._by_key) and Selector.of_instance(*subject).key in self._by_key
+
     def cover(self, owner: str, record: Record) -> bool:
-        """Return whether a drain covers a record that is not permanent."""
+        """Return whether a drain covers the place of a record that is not permanent."""
         selectors = selectors_at(record.address, record.ip_at(owner), record.zone, owner)
         return any(selector.key in self._by_key for selector in selectors)
 

@@ -191,7 +191,7 @@ class PackedRecords:
             return None
         if not owner.offers_here(record):
             return None
-        if self._drains and self._drains.cover(owner.name, record):
+        if self._drains and (self._drains.name(subject) or self._drains.cover(owner.name, record)):
             return None
         tail = read_tail(record.tail)
         is_plain = not (tail.lives_with or tail.held_since or tail.failing_by or tail.outdated_by)
@@ -223,7 +223,7 @@ class PackedRecords:
         is_drained = self._drains.may_cover(owner.name, found.value) and self._drains.cover(
             owner.name, found.record
         )
-        if is_drained or not self._may_pack(subject, owner):
+        if is_drained or self._drains.name(subject) or not self._may_pack(subject, owner):
             self.unpack(subject)
             return None
         if found.verified != owner.is_verified or found.region != self.region:

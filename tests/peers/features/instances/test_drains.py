@@ -88,6 +88,27 @@ async def test_drains_and_members_count_the_instances_that_lookups_show(autojump
             assert Counter({m.name: m.drained for m in peers[0].members()}) == drained, step
 
 
+async def test_the_drain_of_an_instance_outlasts_its_restarts_and_expires(autojump_clock):
+    async with open_town() as town:
+        a, b, c = await town.start_many(3)
+        for port in 1, 2:
+            a.register("web", namespace="staging", id=f"w{port}", port=port)
+        await trio.sleep(1)  # no lookup, so that c keeps the instances packed
+        drained = await ask(b, "PUT", "/v1/drains?instance=staging/web/w1", {"expires": 60})
+        assert (drained.json["instances"], drained.json["outdated_members"]) == (1, [])
+        await trio.sleep(1)
+        assert [drain.instances for drain in c.info().drains] == [1]
+        assert (await ask(b, "PUT", "/v1/drains?instance=staging/web/w2", {})).status == 409
+        assert "SERVICE/ID" in (await ask(b, "PUT", "/v1/drains?instance=w1", {})).error
+
+        a.deregister("staging/web", "w1")
+        await trio.sleep(1)
+        assert b.register("web", namespace="staging", id="w1", port=1).status == "OUT_OF_SERVICE"
+        await trio.sleep(1)
+        assert all_see([a, b, c], "staging/web", "w2")
+        assert await until(lambda: all_see([a, b, c], "staging/web", "w1", "w2"), 60, 0.5) > 50
+
+
 async def test_a_scope_for_keys_cannot_drain(autojump_clock, tmp_path):
     (tokens := tmp_path / "tokens.toml").touch(0o600)
     tokens.write_text('[anonymous]\nscopes = ["read", "kv:write:", "register:*"]')

@@ -263,8 +263,8 @@ def drain(
     _done(answer, as_json, service, id, "is OUT_OF_SERVICE")
     if not as_json:
         _note_if_emptied(PeerClient(peer), service)
-        lasting = suggest("maintenance on", instance=f"{answer['service']}/{answer['id']}")
-        note(f"A restart of it ends this drain; to keep it out, run: {lasting}")
+        name = f"{answer.get('service', service)}/{answer.get('id', id)}"
+        note(f"Its restart ends this drain, unlike '{suggest('maintenance on', instance=name)}'.")
 
 
 def _note_if_emptied(client: PeerClient, service: str) -> None:

@@ -38,6 +38,10 @@ def find_instances(client: PeerClient, selector: Mapping[str, str]) -> Json:
     filters = dict(selectors)
     if "host" in filters:
         filters = {"q": f"address:{filters['host']}"}
+    elif "member" in filters:
+        # Unlike the filter `member`, words also find an instance that an edit has moved.
+        name = filters["member"]
+        filters = {"q": name if " " in name else f"member:{name}"}
     elif "instance" in filters:
         filters = {"service": filters["instance"].rpartition("/")[0]}
     result = search(client, filters)

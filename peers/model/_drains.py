@@ -89,9 +89,14 @@ def selectors_at(
     ]
 
 
+def member_of(instance: Instance) -> str:
+    """Return the member whose maintenance covers an instance: the one at which it registered."""
+    return instance.registered_with or instance.owner
+
+
 def selectors_of(instance: Instance) -> list[Selector]:
     """Return the selectors that cover an instance; a permanent one does not run at its owner."""
-    member = None if instance.permanent else instance.owner
+    member = None if instance.permanent else member_of(instance)
     places = selectors_at(instance.address, instance.ip, instance.zone, member)
     return [Selector.of_instance(instance.service, instance.id), *places]
 
@@ -103,7 +108,7 @@ def own_override(instance: Instance) -> Override | None:
     """
     if (override := instance.override) is None:
         return None
-    subjects = (*selectors_of(instance), instance.owner)
+    subjects = (*selectors_of(instance), member_of(instance))
     prefixes = tuple(f"maintenance of {subject}: " for subject in subjects)
     return override.hides if f"{override.reason}: ".startswith(prefixes) else override
 

@@ -115,6 +115,8 @@ def _fields(instance: Instance) -> Iterator[tuple[str, str]]:
     if instance.zone:
         yield "zone", instance.zone
     yield "member", instance.owner
+    if instance.registered_with:
+        yield "member", instance.registered_with
     yield "id", instance.id
 
 
@@ -134,7 +136,7 @@ def _hash(each: Instance) -> int:
     """Return a number that changes with the row of an instance."""
     values = each.address, each.ip, each.port, each.zone, each.owner, each.weight, each.tags
     pairs = *each.ports.items(), None, *each.metadata.items()
-    return hash((values, pairs, each.registered_at, *_states(each)))
+    return hash((values, pairs, each.registered_at, each.registered_with, *_states(each)))
 
 
 def _row(instance: Instance) -> Row:

@@ -191,7 +191,7 @@ def _parameters(orders: Sequence[str], wait: float) -> tuple[Parameter, ...]:
         Parameter("address", "The address and the main port of the instance, as `HOST:PORT`."),
         Parameter("zone", "The zone of the instance."),
         Parameter("tag", "A tag that the instance must have.", repeated=True),
-        Parameter("member", "The member at which the instance is registered."),
+        Parameter("member", "The member that owns the instance."),
         Parameter("service", "The full name of the instance's service."),
         NAMESPACE,
         Parameter("within", "With namespace=*: find only in this one; `/` is the default one."),

@@ -53,6 +53,7 @@ class InstanceFields(TypedDict, total=False):
     routed: bool
     region_address: str | None
     zone_from: str | None
+    registered_with: str | None
 
 
 def make_instance(service: str = "orders", **fields: Unpack[InstanceFields]) -> Instance:

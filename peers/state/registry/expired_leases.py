@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from gossamer.gossip import RecordTooLarge
-from gossamer.peers.model import GossamerError, Instance, one_name, own_override
+from gossamer.peers.model import GossamerError, Instance, member_of, one_name, own_override
 from gossamer.peers.model.leases import Lease, Restoration
 from gossamer.peers.state.records import (
     InstanceKey,
@@ -70,7 +70,7 @@ class ExpiredLeases:
         others = [(at, shown) for at, shown in reversed(found) if shown.owner != self._me]
         for expired_at, shown in (*own, *others):
             instance = unpacked(shown)
-            if (ttl := instance.ttl) and not self._view.is_in_maintenance(instance.owner):
+            if (ttl := instance.ttl) and not self._view.is_in_maintenance(member_of(instance)):
                 yield Lease(instance, ttl, instance.registered_at - offset, expired_at - ttl)
 
     def restore(self, restorations: Sequence[Restoration], now: float) -> list[Instance]:

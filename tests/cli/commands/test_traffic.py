@@ -8,7 +8,7 @@ import pytest
 from real.command_line import gossamer
 from real.processes import GOSSAMER, RunningPeer, eventually, peers_in
 
-from gossamer import attach
+from gossamer.client import attach
 
 pytestmark = pytest.mark.processes
 KEY = "gossamer/traffic/orders"

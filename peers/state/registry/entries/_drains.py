@@ -18,6 +18,7 @@ from gossamer.peers.model import (
     MemberInfo,
     Override,
     Selector,
+    member_of,
     own_override,
     selectors_at,
     selectors_of,
@@ -79,7 +80,7 @@ class Drains:
         if not self._by_key or not isinstance(shown, Instance) or shown.override is None:
             return
         if selectors := self._drained(selectors_of(shown)):
-            member = None if shown.permanent else shown.owner
+            member = None if shown.permanent else member_of(shown)
             self._covered[name] = _Covered(member, selectors)
             self._counts.setdefault(member, Counter())[selectors] += 1
 

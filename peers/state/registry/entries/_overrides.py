@@ -91,6 +91,7 @@ def show(
         region=region,
         region_address=tail.region_address or None,
         zone_from=(tail.zone_from or None) if record.zone else None,
+        registered_with=tail.registered_with or None,
         failing=failing,
         failing_reason=tail.failing_reason if is_marked else "",
         failing_tentative=failing and tail.failing_tentative,
@@ -197,20 +198,20 @@ class Maintenances:
     def decide(
         self, name: str, entry: Entry, decision: Decision, owners: Mapping[str, Owner]
     ) -> Decision:
-        """Return the owner's maintenance as a decision, or else `decision`.
+        """Return the maintenance of the registering peer as a decision, or else `decision`.
 
-        If another owner that is here and in service has registered the same instance too, it stays
+        If another peer that is here and in service has registered the same instance too, it stays
         in service. So do permanent instances and guests, which do not run on their owner's host.
         """
-        found = self._of.get(name)
-        if found is None:
+        if not self._of:
             return decision  # the usual case
         record: Record = entry.records[name]
-        if record.permanent or record.guest:
+        found = self._of.get(record.registered_with or name)
+        if found is None or record.permanent or record.guest:
             return decision
         for other, each in entry.records.items():
             is_here = owners[other].status is OwnerStatus.HERE
-            is_in_service = is_here and other not in self._of
+            is_in_service = is_here and (each.registered_with or other) not in self._of
             if is_in_service and each.place == record.place and not each.guest:
                 return decision
         maintenance = found[1]

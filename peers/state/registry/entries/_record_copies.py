@@ -8,7 +8,7 @@ those that are the same for all kinds of copies:
 - The mark `failing` and a standing count only at the owner that they name. The copy drops them,
   or they would count again when the instance returns there.
 - So do `heard_by`, `heard`, `reported_to` and `checks_lost_at`, which describe that owner's checks.
-- `lives_with` names another peer than the owner.
+- `lives_with` and `registered_with` name another peer than the owner.
 
 The rest says what the owner itself does or has seen, so the kind of copy decides: `checks`,
 `trial`, `held_since`, `renewed`, `accepted`, `source`, `guest`, and an empty `lives_with`.
@@ -46,6 +46,8 @@ def with_owner(record: Record, owner: str, new_owner: str) -> Record:
             cleared["checks_lost_at"] = 0
         if known.lives_with == new_owner:
             cleared["lives_with"] = ""
+        if known.registered_with == new_owner:
+            cleared["registered_with"] = ""
         if cleared:
             record = replace(record, tail=write_tail(record.tail, **cleared))
         record = with_supplier(record, owner)

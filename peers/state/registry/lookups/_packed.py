@@ -195,7 +195,7 @@ class PackedRecords:
             return None
         tail = read_tail(record.tail)
         is_plain = not (tail.lives_with or tail.held_since or tail.failing_by or tail.outdated_by)
-        if not is_plain or not can_be_called(record.address, record.port):
+        if not is_plain or tail.registered_with or not can_be_called(record.address, record.port):
             return None
         is_fresh = self._clock.time(now) - record.updated_ms <= FRESH * 1000
         value, verified = owner.values[key], not owner.is_remembered

@@ -39,6 +39,8 @@ def test_each_field_has_a_rule_for_copies():
         ({"zone": "z"}, {}),
         ({"zone": "z", "lives_with": "c"}, {"lives_with": "c"}),
         ({"zone": "z", "lives_with": "me"}, {}),
+        ({"zone": "z", "registered_with": "c"}, {"registered_with": "c"}),
+        ({"zone": "z", "registered_with": "me"}, {}),
         ({"zone": "z", "outdated_by": "me", "is_standby": True}, {}),
         ({"zone": "z", "failing_by": "me", "failing_reason": "x", "failing_tentative": True}, {}),
         ({"zone": "z", "heard_by": "me", "heard": [("t", "passing", 1, "", True, 9)]}, {}),

@@ -144,7 +144,7 @@ function InstanceActions({ instance }) {
     });
   const isDrained = override?.status === "OUT_OF_SERVICE";
   const cause = override?.reason?.split(": ")[0] ?? "";
-  const isMaintenance = /^maintenance of (host|zone|member|instance) /.test(cause) || cause === `maintenance of ${instance.owner}`;
+  const isMaintenance = /^maintenance of (host|zone|member|instance) /.test(cause) || cause === `maintenance of ${instance.registered_with ?? instance.owner}`;
   const afterwards = isMaintenance
     ? `The ${cause} still holds afterwards; "gossamer maintenance off" ends it.`
     : "Afterwards, the status that the service reports applies.";

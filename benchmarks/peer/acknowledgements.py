@@ -79,6 +79,7 @@ class Site:
     def start(self) -> None:
         """Start the peer, and wait until it has joined."""
         self.peer: RunningPeer = self._stack.enter_context(self._open())
+        self.peer.http = self.ports["http"]  # it has a second one, which changes
         eventually(lambda: self.peer.info()["joined"], 30)
 
     def kill(self) -> None:

@@ -218,6 +218,22 @@ def test_celerys_processes_leave_with_the_worker(tmp_path: Path, seed: ThreadedP
 
 
 @pytest.mark.long
+def test_celery_starts_after_a_join_that_exceeds_its_default_patience(tmp_path, seed):
+    write(tmp_path, "Celery", seed)
+    with (tmp_path / "tasks.py").open("a") as program:
+        program.write("""
+import time
+
+@worker_process_init.connect
+def take_as_long_as_a_slow_join(**_):
+    time.sleep(5)
+    peer.register("started", port=1)
+""")
+    with server(tmp_path, "celery", "-A", "tasks", "worker", "-P", "prefork", "-c", "1"):
+        assert seed.wait_for("started", timeout=LIMIT)
+
+
+@pytest.mark.long
 def test_celery_does_not_start_without_the_key(tmp_path, seed):
     write(tmp_path, "Celery", seed)
     program = tmp_path / "tasks.py"

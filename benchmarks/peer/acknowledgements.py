@@ -180,6 +180,7 @@ def consul_registration(site: Site, number: int) -> bool:
 def eureka_registration(site: Site, number: int) -> bool:
     instance = {"instanceId": f"n{number}", "app": "C", "hostName": "localhost"}
     instance |= {"ipAddr": "127.0.0.1", "port": {"$": number + 20_001, "@enabled": "true"}}
+    instance["dataCenterInfo"] = {"name": "MyOwn"}
     return site.ask("http", "POST", "/eureka/apps/C", {"instance": instance})
 
 

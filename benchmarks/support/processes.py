@@ -28,7 +28,7 @@ def running(side: Side, *flags: str, program: str = PROGRAM) -> Iterator["Runnin
             Path(logs),
             "",
             *("--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", *flags),
-            prefix=("env", f"PYTHONPATH={side.root / 'src'}", *side.in_memory),
+            prefix=("env", *side.in_memory, f"PYTHONPATH={side.root / 'src'}"),
             program=(side.python, "-c", program),
         )
         try:

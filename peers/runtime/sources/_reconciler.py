@@ -7,7 +7,8 @@ without a change, since other peers may have ended an instance that is still on 
 The source decides all fields of an instance. Only if it does not know the status, the service's
 own reports stay. Overrides of operators always stay, as for every other registration.
 
-If an offer is refused, its earlier registration stays, unless that would run without a check.
+If an offer is refused, its earlier registration stays. If that would run without a refused check,
+it gets a failing one instead; a deregistration would also end its override.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -21,6 +22,7 @@ from gossamer.gossip import compose
 from gossamer.peers.inputs import REGISTERED_FIELDS
 from gossamer.peers.model import (
     BadInput,
+    CheckDefinition,
     FailingComponent,
     GossamerError,
     Instance,
@@ -89,6 +91,9 @@ _AGAIN = 10.0
 # The numbers of instances that are read, and changed, before other tasks run.
 LOOKED_AT = 64
 CHANGED = 8
+# It stands for the checks of an instance while one of them is refused.
+_UNUSABLE: CheckDefinition = {"name": "unusable", "ttl": "24h"}
+_UNUSABLE_OUTPUT = "its peer cannot use one of its checks: run 'gossamer info' there"
 
 Subject = tuple[str, str]
 OfferKey = tuple[str, str | None, int]
@@ -282,8 +287,7 @@ class Reconciler:
                 # The earlier registration stays, also from an earlier life of the peer.
                 spared.add(subject)
                 if earlier is not None and _lacks_refused_check(earlier, offer, error):
-                    await self._end(earlier, failed=True)
-                    held = None
+                    held = await self._take_out(offer, held, earlier)
                 self._note_refusal(offer, error, refused.get(offer.key))
             if held is not None:
                 self._held[offer.key] = held
@@ -296,6 +300,22 @@ class Reconciler:
         for subject in (present.keys() & mine) - kept:
             await self._end(present[subject], failed=subject in failed)
         self._note_trouble()
+
+    async def _take_out(
+        self, offer: SourceInstance, held: Held | None, instance: Instance
+    ) -> Held | None:
+        """Make an instance `DOWN` until its offer is accepted; if that fails, end it."""
+        wanted = replace(offer.registration, id=instance.id, checks=[_UNUSABLE], status="DOWN")
+        try:
+            taken_out = await self._reconcile_instance(SourceInstance(wanted), held, instance)
+            if taken_out is not held:
+                self._catalog.report_check(
+                    *taken_out.subject, _UNUSABLE["name"], "critical", output=_UNUSABLE_OUTPUT
+                )
+        except GossamerError:
+            await self._end(instance, failed=True)
+            return None
+        return taken_out
 
     def _note_refusal(self, offer: SourceInstance, error: Exception, before: str | None) -> None:
         is_refusal = isinstance(error, GossamerError)

@@ -1,7 +1,7 @@
 """Joins the files of a directory: as in Consul, a check applies whichever file has its service.
 
 A service never runs without a check that a file gives it. If a refused file has such a check, the
-offer says how many checks the service must have, and the reconciler ends an instance with fewer.
+offer says how many checks the service must have, and an instance with fewer becomes `DOWN`.
 So a mistake in a new check takes a service out, and one in an existing check changes nothing.
 """
 

@@ -170,6 +170,40 @@ async def test_a_service_is_not_up_without_a_check_that_cannot_be_used(
 
 
 @pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("own", [[], [PASSING]], ids=["unchecked", "checked"])
+@pytest.mark.parametrize("kind", ["invalid", "script"])
+async def test_a_service_stays_listed_and_drained_through_a_mistake_in_a_new_check(
+    autojump_clock, tmp_path, files, kind, own, restarts
+):
+    write(files, "web.json", {"service": WEB | {"checks": own}})
+    settings = {"services_dir": files, "data_dir": tmp_path / "disk", "restart_grace": 60}
+    async with open_town() as town:
+        peer = await town.start(1, **settings)
+        before = shown(peer)
+        write(files, "check.json", for_web(UNUSABLE[kind]))
+        await trio.sleep(25)
+        assert shown(peer) == [("DOWN", ["unusable"])]
+        async with open_client(peer) as client:
+            (entry,) = await client.read("health/service/web")
+        assert entry["Checks"][-1]["Status"] == "critical"
+        assert "gossamer info" in entry["Checks"][-1]["Output"]
+        (files / "check.json").unlink()
+        await until(lambda: shown(peer) == before, 5)
+
+        peer.set_status("web", "web-1", "OUT_OF_SERVICE")
+        write(files, "check.json", for_web(UNUSABLE[kind]))
+        await trio.sleep(5)
+        if restarts:
+            peer.request_leave()
+            await peer.left()
+            peer = await town.start(1, **settings)
+        (files / "check.json").unlink()
+        await never_up(peer, 15)
+        peer.clear_status("web", "web-1")
+        await until(lambda: shown(peer) == before, 5)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("damaged", ["", "{", for_web(PASSING | {"ttl": "soon"})], ids=str)
 async def test_a_mistake_in_a_running_check_changes_nothing(
     autojump_clock, tmp_path, files, damaged, restarts

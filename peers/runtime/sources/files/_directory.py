@@ -9,6 +9,7 @@ _file_set.py joins the files; a change waits one more look for those that were w
 import re
 from codecs import BOM_UTF8
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -27,7 +28,7 @@ from gossamer.peers.system.process import FileThreads, describe_fault, ends_peer
 from ._consul import definitions_of, with_unique_ids
 from ._file_set import FileDefinitions, FileSet
 from ._host_ids import HostCatalog, HostIds
-from ._reading import SIZE_MOST, FileContent, parse_file, read_services
+from ._reading import SIZE_MOST, FileContent, is_hcl, parse_file, read_services
 
 FILES_MOST = 1024
 """The largest number of files of one directory."""
@@ -217,8 +218,15 @@ class FileSource:
 
     async def _read(self, path: Path, file: _File) -> bool:
         """Read a file; return whether its definitions may have changed."""
+        read = partial(self._threads.run, str(path), partial(read_file, path, SIZE_MOST))
+        if is_hcl(path) and path != self._file:
+            data = b""
+            with suppress(OSError):  # as the agent's own settings, which only Consul may read
+                data = await read()
+            file.defined, file.trouble = FileDefinitions.of_hcl(data), None
+            return True
         try:
-            data = await self._threads.run(str(path), partial(read_file, path, SIZE_MOST))
+            data = await read()
             try:
                 content = await _run(
                     partial(parse_file, alone=path != self._file, peer=self._peer), path, data
@@ -290,7 +298,7 @@ class FileSource:
                     f"{self._directory} has more than {FILES_MOST} files: the rest is left out"
                 )
                 self._complain_once(self._left_out)
-            found += names[:FILES_MOST]
+            found += [*names, *filter(is_hcl, present)][:FILES_MOST]
         return list(dict.fromkeys([*found, *self._files]))
 
     def _name_others(self, present: set[str]) -> None:

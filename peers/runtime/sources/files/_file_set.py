@@ -3,6 +3,7 @@
 A service never runs without a check that a file gives it. If a refused file has such a check, the
 offer says how many checks the service must have, and an instance with fewer becomes `DOWN`.
 So a mistake in a new check takes a service out, and one in an existing check changes nothing.
+HCL is not read, so its checks count as refused until a converted file has the same stem.
 """
 
 import re
@@ -17,10 +18,14 @@ from gossamer.peers.model import BadInput, ConfigError, Registration, one_name, 
 from gossamer.peers.runtime.sources import SourceInstance
 
 from ._consul import ServiceCheck, consul_id_of
-from ._reading import FileContent, add_checks, is_json, with_unusable_checks
+from ._reading import FileContent, add_checks, is_hcl, is_json, with_unusable_checks
 
 # It also finds them in a file that is no valid JSON.
 _SERVICE_ID = re.compile(rb'"service_?id"\s*:\s*"([^"]+)"', re.IGNORECASE)
+# The other alternatives skip strings and comments.
+_HCL_SERVICE_ID = re.compile(
+    rb'\bservice_?id\s*=\s*"([^"\n]+)"|"[^"\n]*"|#.*|//.*|/\*(?s:.*?)(?:\*/|\Z)', re.IGNORECASE
+)
 
 _Checks = tuple[ServiceCheck, ...]
 
@@ -36,6 +41,12 @@ class FileDefinitions:
     """By the id of another file's service: how many more checks it has than the valid content."""
     joined: tuple[list[_Checks], tuple[Registration, ...]] | None = None
     """The checks that other files last gave its services, and the services with them."""
+
+    @classmethod
+    def of_hcl(cls, data: bytes) -> "FileDefinitions":
+        """Return the definitions of a file of which only the ids in `service_id` are read."""
+        ids = (each.decode(errors="replace") for each in _HCL_SERVICE_ID.findall(data) if each)
+        return cls(FileContent(()), new_checks=Counter(ids))
 
     def note_refused(self, path: Path, data: bytes, peer: str) -> None:
         """Remember which checks a refused content has."""
@@ -71,11 +82,19 @@ class FileSet:
         for file in self._files.values():
             for service in (*file.services, *(service for service, _ in file.unusable)):
                 self._namespaces[consul_id_of(service)].add(service.namespace or "")
+        converted = {path.stem for path in files if not is_hcl(path)}
         for path, file in self._files.items():
+            if is_hcl(path) and path.stem in converted:
+                continue
             for check in file.checks:
                 self._assign(path, check)
             for service_id in file.new_checks.elements():
                 self._lacking[service_id].append(path)
+            if is_hcl(path) and any(map(self._namespaces.get, file.new_checks)):
+                self.problems.append(
+                    f"{path} has a check for the service of another file, but HCL is not read:"
+                    f" convert it to {path.stem}.json"
+                )
 
     def _assign(self, path: Path, check: ServiceCheck) -> None:
         namespace = check.choose_namespace(self._namespaces[check.service_id])

@@ -112,6 +112,11 @@ def is_json(path: Path) -> bool:
     return path.suffix.lower() == ".json"
 
 
+def is_hcl(path: Path) -> bool:
+    """Whether a file is in Consul's other format, which a peer cannot read."""
+    return path.suffix.lower() == ".hcl"
+
+
 def parse_file(path: Path, data: bytes, *, alone: bool, peer: str = "") -> FileContent:
     """Return the content of a file, whose services `peer` runs; raises `ConfigError`."""
     if is_json(path):

@@ -14,6 +14,7 @@ pytestmark = pytest.mark.long
 
 WEB = {"id": "web-1", "name": "web", "port": 80}
 TOML = '[[service]]\nname = "web"\nid = "web-1"\nport = 80\n'
+HCL = 'check {\n  name = "port"\n  service_id = "web-1"\n  tcp = "10.0.0.1:9"\n}\n'
 PASSING = {"name": "beat", "ttl": "1h", "status": "passing"}
 CLOSED = {"name": "port", "tcp": "10.0.0.1:9", "interval": "1s"}
 UNUSABLE = {
@@ -123,6 +124,20 @@ async def test_a_check_names_the_namespace_of_its_service(autojump_clock, files)
         assert len(peer.lookup("staging/web", all=True)[0].checks) == 1
 
 
+async def test_hcl_that_is_converted_or_commented_out_changes_nothing(autojump_clock, files):
+    write(files, "web.json", {"service": WEB})
+    write(files, "check.hcl", HCL)
+    write(files, "check.json", for_web(PASSING))
+    commented = "".join(f"{mark} {line}\n" for mark in ("#", "//") for line in HCL.splitlines())
+    write(files, "other.hcl", f'{commented}/* {HCL} */ destination_service_id = "web-1"')
+    (files / "unreadable.hcl").mkdir()
+    assert await problems(files) == []
+    async with open_town() as town:
+        peer = await town.start(1, services_dir=files)
+        assert shown(peer) == [("UP", ["beat"])]
+        assert peer.statistics()["source_file_failing"] == 0
+
+
 ROUTES = {
     **{f"{kind}, other file": ("check.json", for_web(each)) for kind, each in UNUSABLE.items()},
     **{
@@ -132,6 +147,7 @@ ROUTES = {
     "beside the service": ("web.json", {"service": WEB} | for_web(UNUSABLE["unknown"])),
     "beside a mistake": ("check.json", for_web(CLOSED) | {"service": {"port": "x"}}),
     "no JSON": ("check.json", json.dumps(for_web(CLOSED))[:-1] + ",}"),
+    "HCL": ("check.hcl", HCL),
     "too many": ("check.json", for_web(*(CLOSED | {"name": f"c{n}"} for n in range(99)))),
     "TOML": ("web.toml", TOML + 'checks = [{tcp = true, interval = "soon"}]\n'),
     "TOML, default id": ("web.toml", TOML.replace('id = "web-1"\n', "") + "checks = [{x = 1}]\n"),

@@ -186,7 +186,11 @@ class SimulatedListing(Listing):
             if earlier._identity() == self._identity():
                 earlier.end()
         self._reconciler = _SteppedReconciler(
-            GivenPeer(self.peer), self._local_spec, self._phase, grace=self._grace, probe=_is_open
+            GivenPeer(self.peer),
+            self._local_spec,
+            self._phase,
+            grace=self._options.grace,
+            probe=_is_open,
         )
         self._reconciler.start()
         self.step()  # from `STARTING` to `UP`
@@ -212,9 +216,9 @@ class SimulatedListing(Listing):
 
     def _drain(self) -> None:
         with suppress(GossamerError):  # the mesh may be closed
-            instance = self.call("drain", self._grace)
+            instance = self.call("drain", self._options.grace)
             if instance is not None and not self._loop.is_current:
-                wait_until(self.peer, instance, lambda shown: shown is None, self._grace)
+                wait_until(self.peer, instance, lambda shown: shown is None, self._options.grace)
 
 
 def _is_open(instance: Instance) -> bool:

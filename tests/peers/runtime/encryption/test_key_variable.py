@@ -11,20 +11,20 @@ from real.command_line import gossamer
 from real.processes import GOSSAMER
 from virtual.whole_peers import alive, until
 
-from gossamer.gossip import KeyRing
+from gossamer.gossip import Key, KeyRing
 from gossamer.peers import (
     CommandCheck,
     ConfigError,
     Conflict,
     PeerConfig,
-    make_key,
     open_peer,
     write_key_file,
 )
 from gossamer.peers.model import CheckTarget
 from gossamer.peers.runtime.encryption import read_key_variable
 
-OLD, NEW = make_key(1), make_key(2)
+# Fixed, since the ids of tests must be equal in each worker.
+OLD, NEW = Key(1, bytes(range(32))), Key(2, bytes(range(32, 64)))
 SECRET = b64encode(OLD.secret).decode()
 
 

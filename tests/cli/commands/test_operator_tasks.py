@@ -18,6 +18,7 @@ pytestmark = pytest.mark.sockets
 def peer():
     with run_in_thread(PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0")) as running:
         yield running
+        running.abort()  # a test joins it to a mesh that has ended, so its keys are lost
 
 
 @pytest.fixture

@@ -24,7 +24,7 @@ from gossamer.client import Client, attach
 
 peer, client = attach(sys.argv[1], first_wait=30), Client(sys.argv[1])
 peer.register("parent", port=1)
-client.kv.put("port", "0")
+client.kv.put("port", "0", durable=False)
 watch = client.kv.watch("port")
 uses = [
     lambda: peer.lookup("moves")[0].port == port,
@@ -40,7 +40,7 @@ for port, use in enumerate(uses, 1):
         os.read(reader, 1)
         os._exit(not use())
     peer.register("moves", id="1", port=port)
-    peer.kv.put("port", str(port))
+    peer.kv.put("port", str(port), durable=False)
     os.write(writer, b".")
     assert os.waitpid(child, 0)[1] == 0, port
 assert client.lookup("parent")

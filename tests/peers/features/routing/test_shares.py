@@ -123,7 +123,7 @@ ROWS = [
     *(pytest.param(row, marks=pytest.mark.extras) for row in ("xds_tcp", "xds_http")),
 ]
 # The canary's rule, the fields of the old and of the new instances, and the share of the new ones.
-# The column before has filled all caches.
+# The columns follow each other at one peer, so a cache that keeps an outdated rule fails too.
 COLUMNS = {
     "no rule": (None, {}, {}, 0.5),
     "5 %": (5, {}, {}, 0.05),
@@ -139,6 +139,7 @@ COLUMNS = {
     "100 %, the canary is down": (100, {}, {"status": "DOWN"}, 0),
     "0 %, the others are drained": (0, {"status": "OUT_OF_SERVICE"}, {}, 1),
     "100 %, the canary has weight 0": (100, {}, {"weight": 0}, 0),
+    "100 %, the canary is failing": (100, {}, {}, 0),
 }
 
 
@@ -155,6 +156,8 @@ async def test_each_caller_follows_each_decision(row, autojump_clock):
                     fields = old if ip in OLD else {"tags": ["v2"], **new}
                     peer.register("orders", id=ip, address=ip, port=80, **fields)
                 before = old, new
+                for ip in NEW if column.endswith("failing") else ():
+                    peer.mark_failing("orders", ip, "broken")
                 rule = "none" if percent is None else f'canary = "v2 {percent}%"'
                 peer.kv.put("gossamer/traffic/orders", rule)
                 await trio.sleep(1)

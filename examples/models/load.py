@@ -16,7 +16,7 @@ async def complete(client: AsyncOpenAI, *, stream: bool) -> str:
     response = await client.chat.completions.with_raw_response.create(
         model="demo",
         messages=[{"role": "user", "content": "Count."}],
-        max_tokens=100,
+        max_tokens=250,
         stream=stream,
     )
     result = response.parse()

@@ -1,8 +1,7 @@
 """Builds the commands that messages suggest, so that they are safe to paste into a shell.
 
-A suggestion reaches the same peer and namespace as the command that prints it. It also repeats what
-came from environment variables, since those may have been set for that one command. It names a
-token's file, never the token.
+A suggestion reaches the same peer and namespace as the command that prints it. It repeats the
+options of the command line, but none from environment variables, which the shell still has.
 """
 
 from __future__ import annotations
@@ -67,16 +66,19 @@ def _inherited_options(command: str) -> dict[str, object]:
     accepted = _parameter_names(context.find_root(), command)
     if not accepted >= CONNECTION:
         return {}  # it calls no peer; the --http of `run` is where a new peer listens
+    typed = {
+        name: value
+        for name, value in context.params.items()
+        if context.get_parameter_source(name) is ParameterSource.COMMANDLINE
+    }
     options: dict[str, object] = {}
     if "namespace" in accepted:
-        namespace = context.params.get("namespace")
-        options["namespace"] = "" if namespace == "*" else namespace
-    if context.get_parameter_source("http") is not ParameterSource.DEFAULT:
-        http = context.params["http"]
-        options["http"] = http[0] if isinstance(http, tuple) else http
-    for name in sorted(CONNECTION - {"http"}):
-        options[name] = context.params[name] or os.environ.get(f"GOSSAMER_{name.upper()}") or None
-    return options
+        is_all = context.params.get("namespace") == "*"
+        options["namespace"] = "" if is_all else typed.get("namespace")
+    # Of several peers, a suggestion names the first.
+    if isinstance(http := context.params["http"], tuple) and ("http" in typed or len(http) > 1):
+        typed["http"] = http[0]
+    return options | {name: typed.get(name) for name in ("http", *sorted(CONNECTION - {"http"}))}
 
 
 def _parameter_names(root: click.Context, command: str) -> set[str | None]:

@@ -57,13 +57,15 @@ def test_a_suggestion_repeats_the_options_that_its_command_takes(line, command, 
     assert suggested_by(line, command) == f"gossamer {command}{options}"
 
 
-def test_variables_are_repeated_except_the_token(monkeypatch):
+def test_variables_are_not_repeated(monkeypatch):
     for name, value in {"HTTP": "b:1", "CERT": "c", "TOKEN": "secret", "NAMESPACE": "shop"}.items():
         monkeypatch.setenv(f"GOSSAMER_{name}", value)
 
     command = suggested_by("services", "register", "-x", namespace="")
 
-    assert command == "gossamer register --namespace '' --http b:1 --cert c -- -x"
+    assert command == "gossamer register --namespace '' -- -x"
+    assert suggested_by("services", "register") == "gossamer register"
+    assert suggested_by("services --http c:1", "kv ls") == "gossamer kv ls --http c:1"
 
 
 def test_a_name_in_a_text_without_parts_is_not_taken_for_a_command():

@@ -24,10 +24,11 @@ def _peer(monkeypatch):
     canned_peer(monkeypatch, {"/v1/info": info, "/v1/services": services})
 
 
-def test_services_counts_the_unverified_without_changing_the_columns_of_a_pipe():
-    result = gossamer("services")
-    assert result.out.splitlines()[1].split() == ["orders", "5", "5"]
-    assert "orders has 3 unverified of 5" in result.err
+def test_services_counts_the_unverified_in_a_last_column():
+    assert [line.split() for line in gossamer("services").out.splitlines()] == [
+        ["SERVICE", "UP", "INSTANCES", "UNVERIFIED"],
+        ["orders", "5", "5", "3"],
+    ]
 
 
 def test_info_counts_one_preserved_instance():

@@ -1,12 +1,16 @@
 """`gossamer kv`, with real peers."""
 
 import json
+from base64 import b64decode
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 from real.command_line import gossamer, spawn
 from real.processes import RunningPeer, eventually, peers_in
+
+from gossamer.cli import main
 
 pytestmark = pytest.mark.processes
 
@@ -118,3 +122,35 @@ def test_what_cannot_be_done_is_said_in_a_sentence(
     ended = gossamer("kv", *arguments, http=peers[0].http)
     assert (ended.code, ended.out) == (code, "")
     assert said in ended.err
+
+
+def test_a_dash_reads_the_value_from_stdin(peers: list[RunningPeer]) -> None:
+    ran = CliRunner().invoke(
+        main, ["kv", "put", "piped", "-", "--http", peers[0].http], b"a\r\n\xff"
+    )
+    assert ran.output == "Wrote piped.\n"
+    (item,) = peers[0].ask("GET", "/v1/kv/piped?details")[1]["items"]
+    assert b64decode(item["value"]) == b"a\r\n\xff"
+
+
+def test_a_value_that_lost_to_a_concurrent_write_is_shown(tmp_path: Path) -> None:
+    """Two peers write before they know each other, as the sides of a partition do."""
+    with peers_in(tmp_path) as starter:
+        one, two = (starter.start(name, "--data-dir", str(tmp_path / name)) for name in "ab")
+        gossamer("kv", "put", "app/db/host", "earlier", http=one.http)
+        gossamer("kv", "put", "app/db/host", "later", http=two.http)
+        for value in ("first", "second"):
+            gossamer("kv", "put", "app/db/hostname", value, http=one.http)
+        gossamer("join", two.gossip, http=one.http)
+
+        def kv(*words: str) -> str:
+            return gossamer("kv", *words, http=one.http).out
+
+        eventually(lambda: kv("ls", "--conflicts") == "app/db/host\n", 30)
+        _, winner, loser = kv("history", "app/db/host").splitlines()
+        assert winner.split()[3:] == ["later", "-"]
+        assert loser.endswith("earlier  lost to a concurrent write")
+        writes = json.loads(kv("history", "app/db/host", "--json"))["items"]
+        assert [write.get("conflict") for write in writes] == [None, True]
+        assert "CONFLICT" not in kv("history", "app/db/hostname")
+        assert json.loads(kv("ls", "other/", "--conflicts", "--json")) == {"keys": []}

@@ -14,6 +14,34 @@ from ._wording import bounded, duration, listed, many
 _JUST_STARTED: Final = re.compile(r"[xdDl.][sS]*[cC]+")
 
 
+def agreement_finding(report: SimulationReport) -> str:
+    """Return how long it took at most until all peers agreed; empty if that was not measured.
+
+    That is the time after a fault if there was one, and otherwise the time after a change.
+    """
+    recovery, healing = report.recovery.times, report.healing.all_times()
+    if count := recovery.count or healing.count:
+        longest = [recovery.max, healing.max]
+        cause = (
+            "each fault" if count > 1 else "one fault" if report.recovery.ongoing else "the fault"
+        )
+        cause += "" if report.detection.crashes else " ended"  # a crash may have no end
+    elif report.detection.crashes:
+        crashes = report.detection.to_all or report.detection.reachable_times()
+        longest, count = [crashes.max], report.detection.crashes
+        cause = "the crash" if count == 1 else f"each {_sampled(report)}crash"
+    else:
+        changes = report.convergence.to_all or Durations()
+        longest, count = [changes.max], changes.count
+        cause = "the change" if count == 1 else f"each {_sampled(report)}change"
+    times = [time for time in longest if time is not None]
+    if not times or any(time.censored for time in times):
+        return ""
+    if not (seconds := max(time.seconds for time in times)):
+        return f"all peers agreed right after {cause}"
+    return f"all peers agreed {'' if count == 1 else 'at most '}{duration(seconds)} after {cause}"
+
+
 def speed_findings(report: SimulationReport) -> list[tuple[str, str]]:
     """Return a label and a line for each measured time; a further line has an empty label."""
     subjects = {

@@ -322,7 +322,7 @@ def test_a_notebook_runs_a_file_or_a_name_and_displays_the_summary(tmp_path):
     file.write_text('summary = "<b>"\npeers = 2\nduration = 2')
     report = simulate(file)
 
-    assert "\nOK: the mesh converged" in str(report)
+    assert "\nOK: all peers agreed " in str(report)
     assert all(text in str(report) for _, text in summary_lines(report))
     assert "&lt;b&gt;\n\nOK: " in report._repr_html_()
     with pytest.raises(ScenarioError, match="did you mean partition"):
@@ -332,7 +332,8 @@ def test_a_notebook_runs_a_file_or_a_name_and_displays_the_summary(tmp_path):
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_the_first_simulation_fails_no_call_by_design(seed):
     report = simulate(load_scenario("partition", {"peers": 6, "duration": 35, "seed": seed}))
-    assert verdict(report) == ("OK", "the mesh converged; no call failed")
+    assert verdict(report)[0] == "OK"
+    assert verdict(report)[1].endswith(" after the fault ended; no call failed")
 
 
 def test_ipython_shows_a_list_of_reports_with_one_line_for_each():

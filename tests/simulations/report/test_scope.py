@@ -1,9 +1,11 @@
 """A verdict says when another event, or a named service, narrows it."""
 
+import re
+
 import pytest
 
 from gossamer.simulations import simulate
-from gossamer.simulations.report import verdict
+from gossamer.simulations.report import summary_lines, verdict
 
 pytestmark = pytest.mark.long
 
@@ -26,7 +28,8 @@ def test_the_window_of_a_limit(events, word, scope):
     report = simulate({**MESH, "workload": {"instances": 0}, "event": events, "expect": [limit]})
 
     note = scope and f"; limits after the crash cover only {scope}, until the next event"
-    assert verdict(report) == (word, f"the mesh converged and met all expectations{note}")
+    assert verdict(report)[0] == word
+    assert verdict(report)[1].endswith(f", and the run met all expectations{note}")
 
 
 def test_failed_calls_of_the_workload():
@@ -38,7 +41,25 @@ def test_failed_calls_of_the_workload():
         "event": [{"at": 5, "for": 15, "cut": ["a", "b"]}],
     }
     report = simulate(MESH | document)
-    assert verdict(report) == ("OK", "the mesh converged; no call of a named service failed")
+    assert verdict(report)[0] == "OK"
+    assert verdict(report)[1].endswith(" after the fault ended; no call of a named service failed")
+
+
+@pytest.mark.parametrize(
+    ("events", "label", "cause"),
+    [
+        ([], "convergence", "each change"),
+        ([{"at": 3, "for": 8, "cut": ["p0", "p1..p3"]}], "recovery", "the fault ended"),
+        ([{"at": 3, "crash": 1}], "recovery", "the fault"),
+    ],
+)
+def test_the_verdict_has_the_longest_time_until_all_agreed(events, label, cause):
+    report = simulate({"peers": 4, "duration": 25, "event": events})
+    time, said = re.match(
+        r"all peers agreed .*?([\d.]+ m?s) after ([a-z ]+)", verdict(report)[1]
+    ).groups()
+    assert said == cause
+    assert re.findall(r"[\d.]+ m?s\b", dict(summary_lines(report))[label])[-1] == time
 
 
 def test_failed_calls_of_a_service_without_a_limit():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from click import ClickException
@@ -22,6 +22,8 @@ class Overview(NamedTuple):
     """The services of members with generated names."""
     servers: Mapping[str, Json] = {}
     """The web server of each worker and keeper."""
+    notices: Sequence[str] = ()
+    """A sentence for each cause of failing instances, in services that still have others UP."""
 
     def label(self, member: str) -> str:
         """Return a member's name with its service, such as `vm-0eea3c85 (orders)`."""
@@ -75,4 +77,9 @@ def read_overview(client: PeerClient) -> Overview:
         next(titles, "").replace("Partition", "Suspected partition", 1),
         {member["name"]: member.get("services", []) for member in members},
         {member["name"]: member["server"] for member in members if "server" in member},
+        [
+            f"{problem['title']}: {problem['cause']}"
+            for problem in response["problems"]
+            if (problem["kind"], problem["level"]) == ("failing", "notice")
+        ],
     )

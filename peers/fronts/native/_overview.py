@@ -21,6 +21,7 @@ from gossamer.peers.model import (
     InfoJson,
     MemberInfo,
     MemberJson,
+    PeerInfo,
     ServiceSummary,
     SummaryJson,
     is_generated_name,
@@ -29,6 +30,7 @@ from gossamer.peers.model import (
 from gossamer.peers.model.api import BoundedMap, Catalog, Operator, unguarded
 from gossamer.peers.model.keepers import server_of, service_of
 from gossamer.peers.system.http import (
+    EVERYTHING,
     Answer,
     Contract,
     Parameter,
@@ -101,6 +103,13 @@ class ServiceChangesJson(TypedDict):
     changed: list[OverviewServiceJson]
 
 
+class CallerJson(TypedDict):
+    """The sender of the request."""
+
+    name: Annotated[str | None, "That of its token or certificate."]
+    scopes: Annotated[list[str] | None, "With those that they include; null if all is allowed."]
+
+
 class OverviewJson(TypedDict):
     """The peer, what needs attention, and the members and services."""
 
@@ -111,6 +120,7 @@ class OverviewJson(TypedDict):
     delay: Annotated[float | None, "The latest median propagation delay, in seconds."]
     members: MemberChangesJson
     services: ServiceChangesJson
+    caller: CallerJson
 
 
 class Rows:
@@ -168,7 +178,7 @@ class View:
         self._head = b""
         self._answers = BoundedMap[int, bytes](_ANSWERS)
 
-    async def answer(self, given: str) -> Response:
+    async def answer(self, given: str, caller: CallerJson) -> Response:
         """Return what has changed since the `given` version."""
         life, _, number = given.partition("-")
         is_known = life == self._life and number.isdecimal() and len(number) < 19
@@ -184,9 +194,9 @@ class View:
                 self._read_at = self._began_at
             if (body := self._answers.get(since)) is None:
                 rows = self._members.encode(since), self._services.encode(since)
-                body = b'%b,"members":%b,"services":%b}' % (self._head, *rows)
+                body = b'%b,"members":%b,"services":%b' % (self._head, *rows)
                 self._answers.keep(since, body)
-            return Response(200, body)
+            return Response(200, b'%b,"caller":%b}' % (body, encode_json(caller)))
 
     def _read(self) -> Iterator[None]:
         """Read the state as the next version, in slices."""
@@ -197,7 +207,7 @@ class View:
         synced: set[str] = set()
         yield from self._read_members(members, synced)
         services: list[ServiceSummary] = []
-        yield from self._read_services(services)
+        yield from self._read_services(services, _mesh_time(self._operator.info(), members))
         self._pause = max(PAUSE, (len(members) + len(services)) / _ROWS)
         info = self._operator.info()
         lacks = [lack for _, lack in self._lacks.values() if lack]
@@ -288,7 +298,7 @@ class View:
         spelled = {service for owner in owners for service, _ in catalog.names_at(owner)}
         return sorted(readable.intersection(map(one_name, spelled)))[:_NAMED_SERVICES]
 
-    def _read_services(self, services: list[ServiceSummary]) -> Iterator[None]:
+    def _read_services(self, services: list[ServiceSummary], now: float) -> Iterator[None]:
         lacks, work = {}, 0
         for each in self._catalog.each_service(ALL_NAMESPACES):
             services.append(each)
@@ -297,9 +307,9 @@ class View:
             work += 1
             if each.up < each.instances:
                 index, kept = self._catalog.index(each.name), self._lacks.get(each.name)
-                if kept is None or kept[0] != index:
+                if kept is None or kept[0] != index or (kept[1] and kept[1].valid_until <= now):
                     found = self._catalog.peek(each.name, lambda one: one.status != "UP")
-                    kept = index, find_lack(each, found, self._past)
+                    kept = index, find_lack(each, found, self._past, now)
                     work += each.instances // 50 + each.instances - each.up
                 lacks[each.name] = kept
             if work >= _SLICE:
@@ -307,6 +317,11 @@ class View:
                 yield
         self._lacks = lacks
         self._services.keep_only({each.name for each in services}, self._version)
+
+
+def _mesh_time(info: PeerInfo, members: list[MemberInfo]) -> float:
+    started = next((each.since for each in members if each.name == info.name), None)
+    return (started or 0.0) + info.uptime - (info.clock_offset or 0.0)
 
 
 def _member(
@@ -348,7 +363,9 @@ class OverviewRoutes:
 
     def _overview(self, request: Request) -> Answer:
         """Return the peer, what needs attention, and all members and services, or their changes."""
-        scopes = current_caller().scopes
+        name, scopes = current_caller().name, current_caller().scopes
+        caller = CallerJson(name=name, scopes=None if scopes is EVERYTHING else [*scopes.texts])
         view = self._views.get(scopes) or self._new_view()
         self._views.keep(scopes, view)
-        return Pending(partial(view.answer, request.arguments.get("since") or ""), abandoned=False)
+        since = request.arguments.get("since") or ""
+        return Pending(partial(view.answer, since, caller), abandoned=False)

@@ -10,7 +10,7 @@ from gossamer.peers import Peer
 from gossamer.peers.inputs import routes
 from virtual.http_wire import HttpLab, open_peer_lab
 
-_REQUESTS = routes.INFO, routes.MEMBERS, routes.REGIONS, routes.services("*")
+_REQUESTS = routes.INFO, routes.MEMBERS, routes.REGIONS, routes.OVERVIEW, routes.services("*")
 
 
 async def run_at(peer: Peer, command: str) -> Outcome:

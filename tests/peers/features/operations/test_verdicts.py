@@ -54,6 +54,9 @@ class Faults:
     async def one_is_down(self):
         self.owner.report("orders", "1", "DOWN")
 
+    async def one_never_starts(self):
+        self.owner.report("orders", "1", "STARTING", output="connection refused")
+
     async def all_are_down(self):
         for number in "12":
             self.owner.report("orders", number, "DOWN")
@@ -108,6 +111,7 @@ FAULTS = {
         Faults.all_are_failing: "critical",
         Faults.one_is_failing: "warning",
         Faults.one_is_down: "notice",
+        Faults.one_never_starts: "notice",
     },
     "clock": {Faults.clocks_differ: "notice"},
     "maintenance": {Faults.idle_peer_is_in_maintenance: "planned"},
@@ -139,4 +143,7 @@ async def test_all_is_well_only_while_the_dashboard_has_no_alarm(
             await trio.sleep(2)
         info = await run_at(faults.observer, "info")
     assert info.code == 0
-    assert ("all is well" in info.out) is (level in ("notice", "planned")), info.out
+    is_lacking = (kind, level) == ("failing", "notice")
+    assert ("all services are available" in info.out) is is_lacking
+    assert ("needs attention" in info.out) is is_lacking
+    assert ("all is well" in info.out) is (level in ("notice", "planned") and not is_lacking)

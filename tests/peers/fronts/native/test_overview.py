@@ -64,6 +64,36 @@ async def test_services_with_nothing_up_come_first(autojump_clock) -> None:
         assert worst["since"] == peer.find("c", "1").to_json()["updated_at"]
 
 
+async def test_a_check_that_never_passes_needs_attention_after_two_minutes(autojump_clock) -> None:
+    """An instance that takes long to start, but fails no check, stays planned."""
+    async with mesh(1) as (_, (peer,), lab):
+        for service in "ab":
+            peer.register(service, port=80, id="old")
+        peer.register("a", port=81, id="new", checks=[{"ttl": 600}])
+        peer.register("b", port=81, id="new", status="STARTING")
+        await trio.sleep(30)
+        peer.report_check("a", "new", "ttl", "critical", output="no database")
+        await trio.sleep(110)
+        assert {level for level, _ in await problems(lab)} == {"planned"}
+        await trio.sleep(10)
+        assert await problems(lab) == [
+            ("notice", "a has 1 of 2 instances UP"),
+            ("planned", "b has 1 of 2 instances UP"),
+        ]
+        assert (await ask(lab))["problems"][0]["cause"] == "new on p1 has never passed its check."
+
+
+async def test_forget_is_never_advised_in_a_partition_without_a_warning(autojump_clock) -> None:
+    """The larger side has its quorum, and has lost no service."""
+    async with mesh(5) as (town, peers, lab):
+        hosts = [peer.address[0] for peer in peers]
+        town.network.cut(hosts[:3], hosts[3:])
+        await until(lambda: peers[0].info().members["dead"] == 2, 120)
+        await trio.sleep(2)
+        (partition,) = (each for each in (await ask(lab))["problems"] if "forget" in each["cause"])
+        assert partition["cause"].count("Never forget members during a partition") == 1
+
+
 async def test_services_that_fail_in_one_way_are_one_problem(autojump_clock) -> None:
     """Numbers in their outputs may differ."""
     async with mesh(1) as (_, (peer,), lab):

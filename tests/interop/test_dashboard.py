@@ -15,7 +15,7 @@ from playwright.sync_api import Browser, Page, expect
 from real.browser import LIMIT, send, violations
 from real.needed import only_all
 from real.ports import free_port
-from real.processes import eventually, peers_in
+from real.processes import Peers, eventually, peers_in
 from vendors.gateway_programs import find_program
 
 RULES, CANARY = "gossamer/traffic/orders", 'canary = "v2 5%"'
@@ -24,6 +24,7 @@ VIEWS = (
     "services",
     "services/orders",
     "instances",
+    "instances/orders-aarhus?service=orders",
     "members",
     "members/bergen",
     "mesh",
@@ -111,31 +112,44 @@ def test_a_refused_value_stays_in_its_field(browser: Browser, demo: str) -> None
 
 
 @only_all
-def test_what_cannot_be_taken_back_waits_ten_seconds(page: Page, demo: str) -> None:
-    """A deregistered instance is first taken out of service, and undo restores it unchanged.
-
-    Without undo it ends after ten seconds, even if you close the page before.
-    """
+def test_the_keyboard_undoes_an_action(page: Page, demo: str) -> None:
+    """The instance is as it was before."""
     before = instance(demo)
     page.goto(f"{demo}/#/services/orders")
     row = page.locator("tbody", has_text="orders-aarhus")
-
-    def deregister() -> None:
-        row.get_by_role("button", name="Deregister").click()
-        page.get_by_role("dialog").get_by_role("button", name="Deregister it").click()
-        expect(row).to_contain_text("OUT_OF_SERVICE")
-
-    deregister()
+    row.get_by_role("button", name="Drain", exact=True).click()
+    page.get_by_role("dialog").get_by_role("button", name="Drain it").click()
+    expect(row).to_contain_text("OUT_OF_SERVICE")
     # The focus is next to the button, so that Tab need not pass the whole table.
+    expect(page.locator(".toast")).to_be_focused()
     page.keyboard.press("Tab")
     page.keyboard.press("Enter")
     expect(row.locator(".status")).to_have_text("UP")
     after = instance(demo)
     assert after.keys() == before.keys()
     assert {key for key in after if after[key] != before[key]} <= {"updated_at", "stamp"}
-    deregister()
-    page.goto("about:blank")
-    eventually(lambda: instance(demo) == {}, LIMIT / 1000)
+
+
+@pytest.mark.parametrize("width", [320, 800])
+def test_an_instance_is_shown_whole(page: Page, peers: Peers, width: int) -> None:
+    """Its row keeps the buttons in sight, and its member's verdict is as red as the row."""
+    peer, zone, commit = peers.start("a"), "eu-central-1-frankfurt-" * 2 + "b", "0123456789" * 8
+    fields = {"zone": zone, "ports": {"grpc": 9090}, "tags": ["t1", "t2", "t3"]}
+    checks = [{"name": "disk", "ttl": 600}]
+    peer.register("orders", "one", metadata={"commit": commit}, checks=checks, **fields)
+    path = "/v1/services/orders/instances/one"
+    peer.ask("PUT", f"{path}/checks/disk", {"status": "passing", "output": "40 % used"})
+    page.set_viewport_size({"width": width, "height": 1000})
+    page.goto(f"http://{peer.http}/#/instances")
+    expect(page.get_by_role("button", name="Deregister")).to_be_in_viewport(ratio=1)
+    page.get_by_role("link", name="one", exact=True).click()
+    for text in (zone, commit, ":9090", "t3", "40 % used"):
+        expect(page.locator(".instance").get_by_text(text)).to_be_in_viewport(ratio=1)
+    assert page.evaluate("document.documentElement.scrollWidth") <= width
+    peer.ask("PUT", f"{path}/failing", {"expires": 60})
+    page.get_by_role("link", name="a", exact=True).last.click()
+    expect(page.locator(".member-verdict.bad")).to_have_text("Its instance is UP but failing.")
+    page.close()
 
 
 @only_all
@@ -157,27 +171,49 @@ def test_a_silent_peer_is_seen(browser: Browser, tmp_path: Path) -> None:
 
 
 def test_a_token_opens_the_page_and_its_scopes_hold(browser: Browser, tmp_path: Path) -> None:
-    """The page asks for a token, stays at the same view, and names a missing scope."""
+    """The page stays at the same view, names the token, and offers only what that allows."""
     tokens = tmp_path / "tokens.toml"
     secret = "0123456789abcdef"
-    scopes = 'scopes = ["read", "register:payments"]'
+    scopes = '["read", "register:pay*", "kv:read:app/", "kv:read:[db]/", "kv:write:app/own"]'
     tokens.write_text(
-        f'[reader]\ntoken = "{secret}"\n{scopes}\n[anonymous]\nscopes = ["register:*"]'
+        f'[reader]\ntoken = "{secret}"\nscopes = {scopes}\n'
+        '[anonymous]\nscopes = ["register:*", "kv:write:"]'
     )
     tokens.chmod(0o600)
     with peers_in(tmp_path) as peers:
-        peer = peers.start("a", "--http-token-file", str(tokens))
+        peer = peers.start("a", "--http-token-file", str(tokens), "--data-dir", str(tmp_path / "d"))
         peer.register("orders", "one")
+        peer.register("payments", "two")
+        peer.ask(
+            "POST", "/v1/kv", {"values": dict.fromkeys(("app/x", "app/own", "[db]/y", "z"), "1")}
+        )
         page = browser.new_page()
-        page.goto(f"http://{peer.http}/#/services/orders")
+        page.goto(f"http://{peer.http}/#/instances")
         page.get_by_label("Token").fill("wrong")
         page.keyboard.press("Enter")
         expect(page.locator("main")).to_contain_text("does not know this token")
         page.get_by_label("Token").fill(secret)
         page.keyboard.press("Enter")
-        page.get_by_role("button", name="Drain", exact=True).click()
-        page.get_by_role("button", name="Drain it").click()
-        expect(page.locator(".toast")).to_contain_text("it needs the scope register:orders")
+        expect(page.get_by_label("Account")).to_contain_text("Signed in as reader")
+        assert page.locator(".connection").inner_text() != "Offline"
+        expect(page.locator("tbody", has_text="payments").get_by_role("button")).to_have_count(2)
+        expect(page.locator("tbody", has_text="orders").get_by_role("button")).to_have_count(0)
+        page.goto(f"http://{peer.http}/#/keys")
+        expect(page.locator("tbody")).to_have_text(["app/own", "app/x"])
+        page.get_by_role("link", name="[db]/").click()
+        expect(page.locator("tbody")).to_have_text(["[db]/y"])
+        for view, text, count in [
+            ("keys/app%2Fx", "current", 0),
+            ("keys/app%2Fown", "current", 2),
+            ("members/a", "Details", 0),
+            ("services/payments", "There are none", 0),
+        ]:
+            page.goto(f"http://{peer.http}/#/{view}")
+            expect(page.locator("main")).to_contain_text(text)
+            expect(page.locator("main :is(.title, header) button")).to_have_count(count)
+        page.get_by_role("button", name="Sign out").click()
+        expect(page.get_by_label("Token")).to_be_visible()
+        assert page.evaluate("sessionStorage.length") == 0
         page.close()
 
 
@@ -263,6 +299,14 @@ def test_it_works_behind_a_proxy_and_below_a_path(
             page.get_by_role("button", name="Drain", exact=True).click()
             page.get_by_role("button", name="Drain it").click()
             expect(page.locator("tbody", has_text="one")).to_contain_text("OUT_OF_SERVICE")
+            page.get_by_role("button", name="Undo").click()
+            expect(page.locator("tbody .status")).to_have_text("UP")
+            page.goto(f"{site}/registry/#/keys/app%2Fhost")
+            for text in ("first", "second"):  # the second write has the stamp of the first
+                page.get_by_role("button", name="Write another value").click()
+                page.get_by_role("dialog").get_by_label("Value").fill(text)
+                page.get_by_role("dialog").get_by_role("button", name="Write it").click()
+                expect(page.locator("article").first).to_contain_text(text)
             page.close()
 
 

@@ -1,11 +1,13 @@
 """Each action of the dashboard, in a real browser: its effect at a real peer, and its undo."""
 
 import signal
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
-from playwright.sync_api import Locator, Page, expect
+from playwright.sync_api import Browser, Locator, Page, expect
+from real.command_line import gossamer
 from real.needed import only_all
 from real.processes import Peers, RunningPeer, eventually
 
@@ -32,27 +34,41 @@ def visit(page: Page, peer: RunningPeer, view: str) -> None:
     page.goto(f"http://{peer.http}/#/{view}")
 
 
-def act(place: Page | Locator, button: str, verb: str, **fields: str) -> None:
-    """Press a button, fill in the fields of its question, and confirm it."""
+@pytest.fixture
+def refused(browser: Browser) -> Iterator[Page]:
+    """Yield a page whose console may have refused requests, but no error of a script."""
+    page = browser.new_page()
+    errors: list[str] = []
+    page.on("pageerror", lambda error: errors.append(str(error)))
+    yield page
+    page.close()
+    assert not errors
+
+
+def ask(place: Page | Locator, button: str, **fields: str) -> Locator:
+    """Press a button, fill in the fields of its question, and return that."""
     place.get_by_role("button", name=button).first.click()
     dialog = (place if isinstance(place, Page) else place.page).get_by_role("dialog")
     for label, value in fields.items():
         dialog.get_by_label(label).fill(value)
-    dialog.get_by_role("button", name=verb).click()
+    return dialog
+
+
+def press(place: Page | Locator, button: str) -> None:
+    place.get_by_role("button", name=button).last.click()
+
+
+def act(place: Page | Locator, button: str, verb: str, **fields: str) -> None:
+    """Press a button, fill in the fields of its question, and confirm it."""
+    press(ask(place, button, **fields), verb)
 
 
 def undo(page: Page) -> None:
-    """Undo the last action, and let the time pass in which it would have been finished."""
+    """Undo the last action, and let its messages disappear."""
     page.get_by_role("button", name="Undo").last.click()
     expect(page.locator(".toasts")).to_contain_text("Undone")
     page.clock.fast_forward(AFTER_UNDO)
     expect(page.locator(".toast")).to_have_count(0)
-
-
-def finish(page: Page) -> None:
-    """Let the time for an undo pass."""
-    expect(page.get_by_role("button", name="Undo")).to_be_visible()
-    page.clock.fast_forward(AFTER_UNDO)
 
 
 def becomes(read: Callable[[], object], wanted: object) -> None:
@@ -107,19 +123,17 @@ def test_an_override_is_cleared(page: Page, peer: RunningPeer) -> None:
     assert peer.ask("GET", ONE)[1]["override"]["expires_at"]
 
 
-@only_all
 def test_an_instance_is_deregistered(page: Page, peer: RunningPeer) -> None:
-    """It is out of service at once, and ends when the time for an undo is over."""
-    peer.register("orders", "two", port=8081)
+    """It ends at once, and nothing is left to remove an instance that registers under its id."""
     visit(page, peer, "services/orders")
-    row = page.locator("tbody", has_text="one")
-    act(row, "Deregister", "Deregister it")
-    becomes(lambda: peer.lookup("orders"), {"two"})
-    undo(page)
-    assert override(peer) == ("UP", None)
-    act(row, "Deregister", "Deregister it")
-    finish(page)
-    becomes(lambda: override(peer), None)
+    sent = changes_of(page)
+    act(page.locator("tbody", has_text="one"), "Deregister", "Deregister it")
+    expect(page.locator(".toast")).to_have_text("Deregister one: done")
+    assert override(peer) is None
+    peer.register("orders", "one")
+    page.clock.fast_forward(AFTER_UNDO)
+    expect(page.locator(".toast")).to_have_count(0)
+    assert (sent, override(peer)) == (["DELETE"], ("UP", None))
 
 
 def test_a_maintenance_begins(page: Page, peer: RunningPeer) -> None:
@@ -148,36 +162,28 @@ def test_a_maintenance_ends(page: Page, peer: RunningPeer) -> None:
 @only_all
 @pytest.mark.parametrize("view", ["members", "members/b"])
 def test_a_dead_member_is_forgotten(page: Page, peers: Peers, peer: RunningPeer, view: str) -> None:
-    """This cannot be taken back, so nothing is sent while you can undo it."""
+    """The question has the warning that the commands give."""
     other = peers.start("b", "--profile", "local", "--join", peer.gossip)
     becomes(lambda: peer.members().get("b"), "alive")
     other.kill()
     becomes(lambda: peer.members()["b"], "dead")
     visit(page, peer, view)
-    sent = changes_of(page)
-    act(page, "Forget", "Forget it")
-    undo(page)
-    assert (sent, peer.members()["b"]) == ([], "dead")
-    act(page, "Forget", "Forget it")
-    finish(page)
+    dialog = ask(page, "Forget")
+    expect(dialog).to_contain_text("Never forget members during a partition")
+    press(dialog, "Forget it")
     becomes(lambda: peer.members("dead"), {})
 
 
 @only_all
 def test_a_loss_is_accepted(page: Page, peers: Peers, peer: RunningPeer) -> None:
-    """The preserved instances of a silent peer stay after an undo, and go without one."""
+    """The preserved instances of a silent peer go at once."""
     other = peers.start("b", "--profile", "local", "--join", peer.gossip)
     other.register("orders", "two", port=8081)
     becomes(lambda: peer.lookup("orders"), {"one", "two"})
     other.signal(signal.SIGSTOP)  # a killed peer refuses packets, which proves its end
     eventually(lambda: peer.info()["preserved"], 2 * LIMIT, pause=0.1)
     visit(page, peer, "")
-    sent = changes_of(page)
     act(page, "Accept the loss", "Drop them")
-    undo(page)
-    assert (sent, peer.lookup("orders")) == ([], {"one", "two"})
-    act(page, "Accept the loss", "Drop them")
-    finish(page)
     becomes(lambda: peer.lookup("orders"), {"one"})
 
 
@@ -238,3 +244,167 @@ def test_a_key_is_deleted(page: Page, peer: RunningPeer) -> None:
     becomes(lambda: value(peer, "app/host"), None)
     undo(page)
     assert value(peer, "app/host") == "first"
+
+
+# What the page has not seen
+
+
+@pytest.mark.parametrize(
+    ("view", "button", "key", "before"),
+    [
+        ("keys/app%2Fhost", "Write another value", "app/host", CANARY),
+        ("keys/app%2Fhost", "Write another value", "app/host", None),
+        pytest.param("services/orders", "Edit rules", RULES, CANARY, marks=only_all),
+    ],
+)
+def test_the_editor_shows_a_write_that_came_meanwhile(
+    refused, peers, peer, view, button, key, before
+):
+    """It keeps your text, and Undo restores the write that you have then replaced."""
+    other = peers.start("b", "--profile", "local", "--join", peer.gossip)
+    if before:
+        write(peer, key, before)
+    visit(refused, peer, view)
+    dialog = ask(refused, button, Value="retries = 1")
+    write(other, key, "retries = 2")
+    becomes(lambda: value(peer, key), "retries = 2")
+    dialog.get_by_role("button", name="Write it").dblclick(delay=200)
+    expect(dialog.get_by_role("alert")).to_contain_text("has changed meanwhile: b wrote")
+    expect(dialog.locator("pre")).to_have_text("retries = 2")
+    expect(dialog.get_by_label("Value")).to_have_value("retries = 1")
+    assert value(peer, key) == "retries = 2"
+    press(dialog, "Write it")
+    becomes(lambda: value(peer, key), "retries = 1")
+    undo(refused)
+    assert value(peer, key) == "retries = 2"
+
+
+@pytest.mark.parametrize(
+    ("button", "verb", "later"),
+    [
+        ("Write another value", "Write it", ["theirs"]),
+        pytest.param("Write it again", "Write it", ["theirs"], marks=only_all),
+        pytest.param("Delete", "Delete it", ["theirs"], marks=only_all),
+        ("Delete", "Delete it", ["theirs", None]),
+    ],
+)
+def test_undo_keeps_a_later_write(refused, peer, button, verb, later):
+    for text in ("first", "second"):
+        write(peer, "k", text)
+    visit(refused, peer, "keys/k")
+    act(refused, button, verb)
+    expect(refused.locator(".toast")).to_contain_text("done")
+    for text in later:
+        write(peer, "k", text)
+    press(refused, "Undo")
+    expect(refused.locator(".toast.bad")).to_contain_text("The value has changed since then")
+    assert value(peer, "k") == later[-1]
+
+
+@pytest.mark.parametrize(
+    "selector", [(), ("--host", "127.0.0.1", "--force"), ("--instance", "orders/one", "--force")]
+)
+@pytest.mark.parametrize("own", [None, "new disk"])
+def test_undo_never_copies_a_maintenance(page, peer, selector, own):
+    """After the maintenance, the instance has the override that it had before, or none."""
+    peer.register("orders", "one", address="127.0.0.1")
+    if own:
+        peer.ask("PUT", f"{ONE}/status", {"status": "OUT_OF_SERVICE", "reason": own})
+    assert gossamer("maintenance", "on", *selector, http=peer.http).code == 0
+    visit(page, peer, "services/orders")
+    act(page, "Undrain", "Undrain it")
+    expect(page.locator(".toast")).to_contain_text("it stays out of service")
+    if own:
+        undo(page)
+    expect(page.get_by_role("button", name="Undo")).to_have_count(0)
+    assert gossamer("maintenance", "off", *selector[:2], http=peer.http).code == 0
+    becomes(lambda: override(peer), ("OUT_OF_SERVICE" if own else "UP", own))
+
+
+def test_an_override_that_came_meanwhile_stays(page, peers, peer):
+    """A report of the instance is no such change, and it may live at another peer."""
+    other = peers.start("b", "--profile", "local", "--join", peer.gossip)
+    becomes(lambda: other.lookup("orders"), {"one"})
+    visit(page, other, "instances")
+    dialog = ask(page, "Drain", Reason="mine")
+    expect(dialog).to_contain_text("orders is left with nothing UP")
+    other.ask("PUT", f"{ONE}/status", {"status": "DOWN", "reason": "theirs"})
+    press(dialog, "Drain it")
+    expect(dialog.get_by_role("alert")).to_contain_text("has set it to DOWN: theirs")
+    press(dialog, "Drain it")
+    becomes(lambda: override(peer), ("OUT_OF_SERVICE", "mine"))
+    peer.ask("PUT", f"{ONE}/report", {"status": "DOWN"})
+    becomes(lambda: other.ask("GET", ONE)[1]["own_status"], "DOWN")
+    undo(page)
+    assert override(other) == ("DOWN", "theirs")
+
+    expect(page.locator("tbody")).to_contain_text("theirs")
+    act(page, "Clear", "Clear it")
+    expect(page.locator(".toast")).to_contain_text("done; it is DOWN")
+    other.ask("PUT", f"{ONE}/status", {"status": "OUT_OF_SERVICE", "reason": "later"})
+    press(page, "Undo")
+    expect(page.locator(".toast.bad")).to_contain_text("OUT_OF_SERVICE: later")
+    assert override(other) == ("OUT_OF_SERVICE", "later")
+
+
+def test_a_later_registration_is_not_deregistered(page, peer):
+    visit(page, peer, "instances/one?service=orders")
+    dialog = ask(page, "Deregister")
+    peer.register("orders", "one", port=9090)
+    press(dialog, "Deregister it")
+    expect(dialog.get_by_role("alert")).to_contain_text("registered again")
+    assert peer.lookup("orders") == {"one"}
+    page.evaluate("location.hash = '#/members'")
+    expect(dialog).to_have_count(0)
+
+
+def test_undo_keeps_a_later_maintenance(page, peer):
+    visit(page, peer, "members/a")
+    act(page, "Take this peer out of service", "Take it out", Reason="mine")
+    expect(page.locator(".toast")).to_contain_text("left with nothing UP: orders")
+    peer.ask("PUT", "/v1/maintenance", {"reason": "theirs"})
+    press(page, "Undo")
+    expect(page.locator(".toast.bad")).to_contain_text("has begun a maintenance: theirs")
+    assert peer.info()["maintenance"]["reason"] == "theirs"
+
+
+def test_an_action_at_a_stopped_peer_is_named(refused, peer):
+    visit(refused, peer, "services/orders")
+    dialog = ask(refused, "Deregister")
+    peer.kill()
+    press(dialog, "Deregister it")
+    expect(dialog.get_by_role("alert")).to_contain_text("Deregister one: the peer did not respond")
+
+
+@pytest.mark.parametrize(
+    ("before", "typed", "after"),
+    [("\na\r\nb\nc\r", {}, "\na\r\nb\nc\r"), ("a\r\nb", {"Value": "a\nc\n"}, "a\r\nc\r\n")],
+)
+def test_a_double_click_writes_once_and_line_ends_stay(page, peer, before, typed, after):
+    write(peer, "k", before)
+    visit(page, peer, "keys/k")
+    sent = changes_of(page)
+    ask(page, "Write another value", **typed).get_by_role("button", name="Write it").dblclick()
+    expect(page.locator(".toast")).to_contain_text("done")
+    assert (sent, value(peer, "k")) == (["PUT"], after)
+
+
+def test_plain_text_never_replaces_an_encrypted_value(refused, peer, tmp_path: Path):
+    """That holds for an editor that was opened before, and for earlier values."""
+    assert gossamer("keygen", str(key := tmp_path / "kv.key")).code == 0
+    write(peer, "k", "plain")
+    visit(refused, peer, "keys/k")
+    dialog = ask(refused, "Write another value", Value="leak")
+    assert gossamer("kv", "put", "k", "x", "--kv-key-file", str(key), http=peer.http).code == 0
+    encrypted, sent = value(peer, "k"), changes_of(refused)
+    for _ in range(2):
+        press(dialog, "Write it")
+        expect(dialog.get_by_role("alert")).to_contain_text("The value is encrypted")
+    press(dialog, "Cancel")
+    expect(refused.locator("article").first).to_contain_text("an encrypted value")
+    expect(refused.get_by_role("button", name="Write it again")).to_have_count(0)
+    expect(ask(refused, "Write another value")).to_contain_text(
+        "gossamer kv put --kv-key-file FILE k"
+    )
+    expect(dialog.get_by_role("button")).to_have_text(["Close"])
+    assert (sent, value(peer, "k")) == (["PUT"], encrypted)

@@ -10,7 +10,7 @@ import { useMesh } from "./parts/common.js";
 import { Header } from "./parts/header.js";
 import { Demo } from "./views/demo.js";
 import { Overview } from "./views/overview.js";
-import { SignIn } from "./views/sign_in.js";
+import { Account, SignIn } from "./views/sign_in.js";
 
 // In milliseconds: the other views load by then in any case, since the peer may stop answering.
 const AFTER_FIRST_SCREEN = 1500;
@@ -31,7 +31,7 @@ function later(name) {
 const VIEWS = [
   { view: "", title: "Overview", All: Overview },
   { view: "services", title: "Services", All: later("Services"), One: later("Service") },
-  { view: "instances", title: "Instances", All: later("Instances") },
+  { view: "instances", title: "Instances", All: later("Instances"), One: later("Instance") },
   { view: "members", title: "Members", All: later("Members"), One: later("Member") },
   { view: "mesh", title: "Mesh", All: later("Mesh") },
   { view: "regions", title: "Regions", All: later("Regions"), One: later("Region") },
@@ -40,7 +40,7 @@ const VIEWS = [
 ];
 
 function App() {
-  const { info, refusal } = useMesh();
+  const { info, refusal, wantsToken } = useMesh();
   const { view, name, visit } = useAddress();
   const shown = VIEWS.find((each) => each.view === view) ?? VIEWS[0];
   const about = shown.One ? name : "";
@@ -62,8 +62,9 @@ function App() {
     <a class="skip" href="#content" onClick=${skip}>Skip to content</a>
     <${Header} views=${offered} shown=${shown} />
     ${"demo" in document.body.dataset && html`<${Demo} />`}
+    <${Account} />
     <main id="content" tabindex="-1" ref=${content}>
-      ${refusal
+      ${refusal || wantsToken
         ? html`<${SignIn} refusal=${refusal} />`
         : info
           ? html`<${Guarded} View=${about ? shown.One : shown.All} about=${about} key=${`${shown.view}/${about}`} />`

@@ -92,7 +92,8 @@ def overview(answers: dict[str, Any]) -> dict[str, Any]:
         ],
     }
     lists = {name: {"whole": True, "removed": [], "changed": each} for name, each in rows.items()}
-    return {"version": "1", "info": answers["v1/info"], "problems": [], "problem_count": 0, **lists}
+    rest = {"problems": [], "problem_count": 0, "caller": {"name": None, "scopes": None}}
+    return {"version": "1", "info": answers["v1/info"], **rest, **lists}
 
 
 def events(*moments: str) -> dict[str, Any]:

@@ -1,29 +1,35 @@
-// Actions: each is confirmed, and one click undoes it for ten seconds.
+// Actions: each is confirmed and then happens at once.  Most can be undone for ten seconds.
 //
-// An action that cannot be undone is delayed by these ten seconds, or until the page is closed.
+// No action or undo writes over what its user has not seen.  It throws `Changed` instead, and the
+// question stays open with the present state, which a second confirmation then replaces.
 
 import { html, useEffect, useRef, useState } from "../vendor/htm-preact.js";
 import { refresh } from "../state/mesh.js";
+import { Refused } from "../state/requests.js";
 
 const UNDO = 10_000;
 let openDialog = () => {};
 let showToast = () => {};
-const postponed = new Set();
 
-addEventListener("pagehide", () => {
-  for (const finish of postponed) finish({ last: true }).catch(() => {});
-  postponed.clear();
-});
+/** An action that the page has not carried out; its message says why. */
+export class Declined extends Error {}
+
+/** What an action would replace is not what its user saw; `present` shows a value in full. */
+export class Changed extends Declined {
+  constructor(sentence, present) {
+    super(sentence);
+    this.present = present;
+  }
+}
 
 /**
- * Ask for a confirmation, then act.
+ * Ask for a confirmation, then act; without `act`, only explain.
  *
- * `act` receives the fields of the form, and returns a function that undoes the action.
- * `finish` is called ten seconds later, unless the user undoes the action; it passes its argument to
- * `send`.
+ * `act` receives the fields of the form.  It may return `undo`, a function, and `outcome`, which
+ * stands in place of "done".
  */
-export function confirm({ title, text, verb, fields = [], act = () => {}, finish }) {
-  openDialog({ title, text, verb, fields, act, finish });
+export function confirm({ title, text, warning, verb, fields = [], act }) {
+  openDialog({ key: Math.random(), title, text, warning, verb, fields, act });
 }
 
 export function Actions() {
@@ -37,15 +43,21 @@ export function Actions() {
     setTimeout(() => drop(added), UNDO);
   };
   return html`
-    ${asked && html`<${Question} ...${asked} close=${() => setAsked(null)} />`}
+    ${asked && html`<${Question} ...${asked} close=${() => setAsked((now) => (now === asked ? null : now))} />`}
     <div class="toasts" role="status">
       ${toasts.map((toast) => html`<${Toast} key=${toast.key} ...${toast} drop=${() => drop(toast)} />`)}
     </div>
   `;
 }
 
+/** Return the sentences for an action that has thrown an error. */
+function describeFailure(title, error) {
+  if (error instanceof Declined || error instanceof Refused) return `${title}: not done. ${error.message}`;
+  return `${title}: the peer did not respond, so this may not have happened.`;
+}
+
 /** A message after an action; it has the focus, which returns to the former element at the end. */
-function Toast({ text, undo, isBad, drop }) {
+function Toast({ title, text, undo, isBad, drop }) {
   const place = useRef(null);
   useEffect(() => {
     if (!undo) return undefined;
@@ -54,72 +66,61 @@ function Toast({ text, undo, isBad, drop }) {
     toast.focus();
     return () => toast.contains(document.activeElement) && before?.isConnected && before.focus();
   }, []);
-  const click = () => {
+  const click = async () => {
     drop();
-    carryOut(async () => void (await undo()), "Undone");
+    try {
+      await undo();
+      showToast({ text: "Undone" });
+    } catch (error) {
+      showToast({ text: describeFailure(`Undo of "${title}"`, error), isBad: true });
+    }
+    refresh();
   };
   return html`<div class=${`toast ${isBad ? "bad" : ""}`} tabindex="-1" ref=${place}>
     <span>${text}</span>
-    ${undo && html`<button onClick=${click}>Undo</button>`}
+    ${undo && html`<button onClickCapture=${ignoreRepeat} onClick=${click}>Undo</button>`}
   </div>`;
 }
 
-/** Carry out an action, and show its success or its error. */
-async function carryOut(act, done, finish) {
-  try {
-    const found = await act();
-    const undo = typeof found === "function" ? found : null;
-    showToast({ text: done, undo: finish ? postpone(finish, undo) : undo });
-  } catch (error) {
-    showToast({ text: error.message, isBad: true });
-  }
-  refresh();
+/** The second click of a double click must not confirm what the first one has brought up. */
+function ignoreRepeat(event) {
+  if (event.detail < 2) return;
+  event.preventDefault();
+  event.stopImmediatePropagation();
 }
 
-/** Finish an action after ten seconds; return a function that undoes it until then. */
-function postpone(finish, undo) {
-  const timer = setTimeout(async () => {
-    postponed.delete(finish);
-    try {
-      await finish({});
-    } catch (error) {
-      showToast({ text: error.message, isBad: true });
-    }
-    refresh();
-  }, UNDO);
-  postponed.add(finish);
-  return async () => {
-    clearTimeout(timer);
-    postponed.delete(finish);
-    await undo?.();
-  };
-}
-
-function Question({ title, text, verb, fields, act, finish, close }) {
+function Question({ title, text, warning, verb, fields, act, close }) {
   const dialog = useRef(null);
-  useEffect(() => dialog.current.showModal(), []);
-  const [refusal, setRefusal] = useState("");
+  const isBusy = useRef(false);
+  const [failure, setFailure] = useState(null);
+  useEffect(() => {
+    dialog.current.showModal();
+    addEventListener("hashchange", close);
+    return () => removeEventListener("hashchange", close);
+  }, []);
   const submit = async (event) => {
     event.preventDefault();
-    const given = Object.fromEntries(new FormData(event.target));
-    let begin = () => act(given);
-    if (fields.some(({ long }) => long)) {
-      // What was written must not be lost if the peer refuses it.
-      try {
-        const undo = await act(given);
-        begin = () => undo;
-      } catch (error) {
-        setRefusal(error.message);
-        return;
-      }
+    if (isBusy.current) return;
+    isBusy.current = true;
+    dialog.current.ariaBusy = "true";
+    try {
+      const { undo, outcome = "done" } = (await act(Object.fromEntries(new FormData(event.target)))) ?? {};
+      dialog.current?.close();
+      showToast({ title, text: `${title}: ${outcome}`, undo });
+    } catch (error) {
+      // The question stays open, so that what was written in it is not lost.
+      if (dialog.current?.open) setFailure(error);
+      else showToast({ text: describeFailure(title, error), isBad: true });
+      isBusy.current = false;
+      dialog.current?.removeAttribute("aria-busy");
     }
-    dialog.current.close();
-    carryOut(begin, finish ? `${title}: in ten seconds` : `${title}: done`, finish);
+    refresh();
   };
   return html`<dialog ref=${dialog} onClose=${close} aria-labelledby="question">
     <form onSubmit=${submit}>
       <h2 id="question">${title}</h2>
       <p class="quiet">${text}</p>
+      ${warning && html`<p class="notice">${warning}</p>`}
       ${fields.map(
         // A `value` would replace what the user has written, whenever the dialog is drawn again.
         ({ label, long, value: defaultValue, ...rest }) => {
@@ -127,10 +128,15 @@ function Question({ title, text, verb, fields, act, finish, close }) {
           return html`<label>${label} ${long ? html`<textarea ...${given} />` : html`<input ...${given} />`}</label>`;
         },
       )}
-      ${refusal && html`<p class="notice bad" role="alert">${refusal}</p>`}
+      ${failure &&
+      html`<div class="notice bad" role="alert">
+        <p>${describeFailure(title, failure)}</p>
+        ${failure.present}
+        ${failure instanceof Changed && html`<p>To proceed anyway, press "${verb}" again.</p>`}
+      </div>`}
       <div class="actions">
-        <button class="main" type="submit">${verb}</button>
-        <button type="button" onClick=${() => dialog.current.close()}>Cancel</button>
+        ${act && html`<button class="main" type="submit" onClick=${ignoreRepeat}>${verb}</button>`}
+        <button type="button" onClick=${() => dialog.current.close()}>${act ? "Cancel" : "Close"}</button>
       </div>
     </form>
   </dialog>`;

@@ -7,7 +7,7 @@
 // benchmarks/peer/dashboards.py sends the same requests.
 
 import { inOrder } from "./order.js";
-import { ask, follow, Refused, untilShown } from "./requests.js";
+import { ask, follow, Refused, setToken, untilShown } from "./requests.js";
 
 // The latest events that the page keeps, and those in which it looks for the beginning of a reason.
 const EVENTS = 20;
@@ -40,6 +40,10 @@ export const mesh = {
   shownAt: document.hidden ? Infinity : 0,
   /** The peer's sentence if it needs a token, or another one. */
   refusal: null,
+  /** Whether the user has asked for the form for a token. */
+  wantsToken: false,
+  /** The name of the token, and its scopes; these are null if everything is allowed. */
+  caller: { name: null, scopes: null },
 };
 
 const listeners = new Set();
@@ -92,14 +96,14 @@ async function askChanges() {
   const askedAt = Date.now();
   try {
     const found = await ask(`v1/overview?since=${version}`);
-    const { info, problems, problem_count: problemCount, delay } = found;
+    const { info, problems, problem_count: problemCount, delay, caller } = found;
     let members = merge(mesh.members, found.members);
     if (members.some((each) => each.in_sync && each.root !== info.root)) {
       members = members.map((each) => (each.in_sync ? { ...each, root: info.root } : each));
     }
     const services = merge(mesh.services, found.services);
     version = found.version;
-    change({ info, members, services, problems, problemCount, delay, askedAt, refusal: null });
+    change({ info, members, services, problems, problemCount, delay, caller, askedAt, refusal: null });
     if (info.reasons.length || Object.keys(mesh.doubts).length) change({ doubts: await dateDoubts(info.reasons) });
   } catch (error) {
     noteRefusal(error);
@@ -132,19 +136,35 @@ async function dateDoubts(reasons) {
   );
 }
 
-/** Note that the peer needs a token, or another one. */
+/** Note that the peer needs a token, or another one; return whether that is the error. */
 function noteRefusal(error) {
-  if (error instanceof Refused && [401, 403].includes(error.status)) change({ refusal: error.message });
+  const isRefusal = error instanceof Refused && [401, 403].includes(error.status);
+  if (isRefusal) change({ refusal: error.message });
+  return isRefusal;
+}
+
+export function askForToken() {
+  change({ wantsToken: true });
+}
+
+// Aborting it ends the present stream, or the pause before the next one.
+let streaming = new AbortController();
+
+/** Start again with a token: what the page has read before may differ from what it shows. */
+export function signIn(token) {
+  setToken(token);
+  version = "";
+  change({ info: null, wantsToken: false, askedAt: 0 });
+  streaming.abort();
+  refresh();
 }
 
 /** Follow the peer as long as the page is open and shown. */
 export async function live() {
-  let shown = new AbortController();
   document.addEventListener("visibilitychange", () => {
     change({ shownAt: document.hidden ? Infinity : Date.now() });
-    if (document.hidden) return shown.abort();
-    shown = new AbortController();
-    refresh();
+    if (document.hidden) streaming.abort();
+    else refresh();
   });
   refresh();
   const isBehind = ({ status, in_sync }) => status === "alive" && !in_sync;
@@ -159,12 +179,12 @@ export async function live() {
   };
   for (;;) {
     if (document.hidden) {
-      // After a long rest, the latest events cost less than all that were missed.
-      lastId = undefined;
       change({ stream: "connecting" });
       await untilShown();
     }
-    const { signal } = shown;
+    streaming = new AbortController();
+    const { signal } = streaming;
+    let isRefused = false;
     try {
       for await (const found of follow(`v1/events?last=${EVENTS}`, { lastId, opened, signal })) {
         if (!found.length) continue;
@@ -176,11 +196,14 @@ export async function live() {
         refreshSoon();
       }
     } catch (error) {
-      noteRefusal(error);
+      isRefused = noteRefusal(error);
     }
-    if (signal.aborted) continue;
-    change({ stream: "broken" });
-    await pause(RETRY[Math.min(failures++, RETRY.length - 1)]);
+    if (!signal.aborted) {
+      change({ stream: isRefused ? "connecting" : "broken" });
+      const aborted = new Promise((resume) => signal.addEventListener("abort", resume));
+      await Promise.race([pause(RETRY[Math.min(failures++, RETRY.length - 1)]), aborted]);
+    }
+    if (signal.aborted) lastId = undefined; // after a long rest, the latest events cost less than all that were missed
   }
 }
 

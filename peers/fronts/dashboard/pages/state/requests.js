@@ -25,6 +25,10 @@ export function setToken(token) {
   else forTab.removeItem(TOKEN);
 }
 
+export function hasToken() {
+  return Boolean(forTab.getItem(TOKEN));
+}
+
 function headersOf(more) {
   const token = forTab.getItem(TOKEN);
   // Without this header, the browser would ask for a name and a password before the page gets a 401.
@@ -35,11 +39,10 @@ function headersOf(more) {
 /**
  * Send a request, with a `body` that becomes JSON, or `raw` bytes.
  *
- * `waits` is for how many milliseconds the peer may delay its answer.  With `last`, the browser sends
- * the request even if the page is closed.
+ * `waits` is for how many milliseconds the peer may delay its answer.
  * Returns the response, or throws `Refused` or an error of the browser.
  */
-export async function send(method, path, { body, raw, headers = {}, signal, waits = 0, last = false } = {}) {
+export async function send(method, path, { body, raw, headers = {}, signal, waits = 0 } = {}) {
   if (waits) await untilShown(); // a hidden tab follows nothing
   const limit = AbortSignal.timeout(waits + PATIENCE);
   const response = await fetch(path, {
@@ -47,7 +50,6 @@ export async function send(method, path, { body, raw, headers = {}, signal, wait
     headers: headersOf(body ? { "Content-Type": "application/json", ...headers } : headers),
     body: body ? JSON.stringify(body) : raw,
     cache: "no-store",
-    keepalive: last,
     signal: signal ? AbortSignal.any([signal, limit]) : limit,
   });
   if (!response.ok) throw new Refused(response.status, await sentenceOf(response));

@@ -1,17 +1,22 @@
-// The list of all instances, and the table of instances with the actions on them.
+// The list of all instances, and the table of instances.
 
 import { html } from "../vendor/htm-preact.js";
 import { link, useQuery } from "../state/address.js";
-import { pathOf, send } from "../state/requests.js";
+import { mayChangeInstances } from "../state/rights.js";
 import { PAGE, searchOf, useSearch } from "../state/search.js";
-import { confirm } from "../parts/actions.js";
 import { Age, moment, Status, useClock } from "../parts/common.js";
 import { FoundList, labels, marked, patternOf, useColumns } from "../parts/found.js";
 import { Table } from "../parts/table.js";
+import { InstanceActions } from "./instance_actions.js";
 
 const SORTS = ["instance", "service", "status", "address", "zone", "member", "weight", "age"];
 // The worst first, as the peer sorts.
 const RANKS = ["down", "unverified", "unknown", "starting", "out_of_service", "warn", "up"];
+export const CHECK_KINDS = { critical: "bad", warning: "warn", starting: "warn", passing: "good" };
+
+export function linkToInstance({ service, id }) {
+  return link("instances", id, { service });
+}
 
 export function Instances() {
   const [query] = useQuery();
@@ -43,7 +48,7 @@ export function InstanceTable({ instances, hide = [], words, caption = "Instance
 function columnsOf(pattern, now) {
   const linked = (view, name) => html`<a class="name" href=${link(view, name)}>${marked(name, pattern)}</a>`;
   return [
-    { name: "Instance", main: true, sortBy: (row) => row.id, cell: (row) => html`<strong class="name">${marked(row.id, pattern)}</strong>` },
+    { name: "Instance", main: true, sortBy: (row) => row.id, cell: (row) => html`<a class="name" href=${linkToInstance(row)}><strong>${marked(row.id, pattern)}</strong></a>` },
     { name: "Service", sortBy: (row) => row.service, cell: (row) => linked("services", row.service) },
     {
       name: "Status",
@@ -52,12 +57,12 @@ function columnsOf(pattern, now) {
       cell: (row) => html`<${Status} kind=${statusOf(row).kind} value=${marked(statusOf(row).value, pattern)} />`,
     },
     { name: "Address", sortBy: addressOf, cell: (row) => addresses(row, pattern) },
-    { name: "Zone", rare: true, sortBy: (row) => row.zone, cell: (row) => row.zone && html`<span class="zone">${marked(row.zone, pattern)}</span>` },
+    { name: "Zone", rare: true, sortBy: (row) => row.zone, cell: (row) => row.zone && html`<span class="zone" title=${row.zone}>${marked(row.zone, pattern)}</span>` },
     { name: "Member", sortBy: (row) => row.owner, cell: (row) => linked("members", row.owner) },
     { name: "Tags", rare: true, cell: (row) => labels([...row.tags, ...pairs(row.metadata)], pattern, 2) },
     { name: "Weight", number: true, sortBy: (row) => row.weight, cell: (row) => row.weight },
     { name: "Age", sortBy: (row) => -Date.parse(row.registered_at), cell: (row) => html`<${Age} at=${row.registered_at} now=${now} />` },
-    { name: "Actions", main: true, cell: (row) => html`<${InstanceActions} instance=${row} />` },
+    { name: "Actions", main: true, rare: true, cell: (row) => mayChangeInstances(row.service) && html`<${InstanceActions} instance=${row} />` },
     { name: "At", below: true, cell: (row) => whereabouts(row, pattern) },
     { name: "Why", below: true, cell: why },
   ];
@@ -103,7 +108,7 @@ function pairs(metadata) {
 const WARNING = /^(it is slow, |no response within |[A-Z]+ https?:\/\/\S+: [45]\d\d)[^:]*/;
 
 /** The reasons for the status of an instance; the output of a passing check is none. */
-function why({ override, output, own_status: own, status, verified, suspect, failing_reason: failure, ejected, checks = [] }) {
+export function why({ override, output, own_status: own, status, verified, suspect, failing_reason: failure, ejected, checks = [] }) {
   const until = override?.expires_at ? `, until ${moment(override.expires_at)}` : "";
   const failing = checks.filter((check) => check.status !== "passing");
   const hasPassed = own === "UP" || checks.some((check) => check.status === "passing" && check.output === output);
@@ -118,61 +123,4 @@ function why({ override, output, own_status: own, status, verified, suspect, fai
     !verified && html`<div class="quiet">its peer does not respond, so it may be gone</div>`,
     suspect && html`<div class="quiet">its peer is hard to reach, so it is a last resort</div>`,
   ];
-}
-
-function InstanceActions({ instance }) {
-  const { service, id, override } = instance;
-  const path = pathOf("services", service, "instances", id);
-  const setStatus = (status, reason, seconds) =>
-    send("PUT", `${path}/status`, { body: { status, ...(reason ? { reason } : {}), ...(seconds ? { expires: seconds } : {}) } });
-  const clear = () => send("DELETE", `${path}/status`);
-  const restore = () => {
-    if (!override) return clear();
-    const left = override.expires_at && (Date.parse(override.expires_at) - Date.now()) / 1000;
-    return setStatus(override.status, override.reason, left);
-  };
-  const drain = () =>
-    confirm({
-      title: `Drain ${id}`,
-      text: "Lookups do not return it any more, but its process continues. This lasts until you undrain it.",
-      verb: "Drain it",
-      fields: [{ name: "reason", label: "Reason, for other operators", maxlength: 200 }],
-      act: async ({ reason }) => {
-        await setStatus("OUT_OF_SERVICE", reason);
-        return restore;
-      },
-    });
-  const isDrained = override?.status === "OUT_OF_SERVICE";
-  const cause = override?.reason?.split(": ")[0] ?? "";
-  const isMaintenance = /^maintenance of (host|zone|member|instance) /.test(cause) || cause === `maintenance of ${instance.registered_with ?? instance.owner}`;
-  const afterwards = isMaintenance
-    ? `The ${cause} still holds afterwards; "gossamer maintenance off" ends it.`
-    : "Afterwards, the status that the service reports applies.";
-  const clearStatus = () =>
-    confirm({
-      title: isDrained ? `Undrain ${id}` : `Clear the status of ${id}`,
-      text: `It was set to ${override.status} by ${override.by}. ${afterwards}`,
-      verb: isDrained ? "Undrain it" : "Clear it",
-      act: async () => {
-        await clear();
-        return restore;
-      },
-    });
-  const end = () =>
-    confirm({
-      title: `Deregister ${id}`,
-      text: "Consumers do not find it from now on, and in ten seconds it is deregistered. If its process runs, it may register again.",
-      verb: "Deregister it",
-      act: async () => {
-        await setStatus("OUT_OF_SERVICE", "it is being deregistered");
-        return restore;
-      },
-      finish: (how) => send("DELETE", path, how),
-    });
-  return html`<div class="actions">
-    ${override
-      ? html`<button class="small" onClick=${clearStatus}>${isDrained ? "Undrain" : "Clear"}</button>`
-      : html`<button class="small" onClick=${drain}>Drain</button>`}
-    <button class="small" onClick=${end}>Deregister</button>
-  </div>`;
 }

@@ -3,18 +3,15 @@
 import { html, useEffect, useMemo, useState } from "../vendor/htm-preact.js";
 import { send } from "../state/requests.js";
 import { diff } from "../parts/diff.js";
-import { confirm } from "../parts/actions.js";
 import { dated } from "../parts/common.js";
 import { Choice, Filters, Search } from "../parts/filters.js";
 import { Table } from "../parts/table.js";
 import { link, useQuery } from "../state/address.js";
 import { pause } from "../state/mesh.js";
+import { mayWriteKey, readablePrefixes } from "../state/rights.js";
+import { deleteValue, describeBinary, editValue, hasValue, isEncrypted, pathOfKey, restoreValue } from "./key_actions.js";
 
 const WAIT = 25;
-
-export function pathOfKey(key) {
-  return "v1/kv/" + key.split("/").map(encodeURIComponent).join("/");
-}
 
 /** Repeat a request whenever a key below the path changes; return the last answer. */
 export function useKeys(path, question) {
@@ -51,8 +48,16 @@ function folderOf(key) {
 
 const COLUMNS = [{ name: "Key", sortBy: (key) => key, cell: (key) => html`<a href=${link("keys", key)}>${key}</a>` }];
 
+/** The list of the keys that the token may read; of several prefixes, one at a time. */
 export function Keys() {
-  const { document, error } = useKeys("v1/kv/", "keys&recurse");
+  const [{ prefix: wanted }] = useQuery();
+  const prefixes = readablePrefixes();
+  const prefix = prefixes.includes(wanted) ? wanted : (prefixes[0] ?? "");
+  return html`<${KeyList} key=${prefix} prefix=${prefix} prefixes=${prefixes} />`;
+}
+
+function KeyList({ prefix, prefixes }) {
+  const { document, error } = useKeys(pathOfKey(prefix), "keys&recurse");
   const [{ q = "", folder = "" }] = useQuery();
   const all = document?.keys;
   const folders = useMemo(() => [...new Set(all?.map(folderOf))].filter(Boolean), [all]);
@@ -68,6 +73,11 @@ export function Keys() {
       </p>
     </div>
     <section class="card">
+      ${prefix &&
+      html`<p class="quiet">
+        Your token may read the keys below
+        ${prefixes.map((each) => html` ${each === prefix ? html`<strong>${each}</strong>` : html`<a href=${link("keys", "", { prefix: each })}>${each}</a>`}`)}
+      </p>`}
       <${Filters}>
         <${Search} label="Search keys" />
         <${Choice} name="folder" label="Folder" options=${folders} />
@@ -90,10 +100,12 @@ export function Key({ about: name }) {
     <div class="title">
       <a href=${link("keys")}>KV store</a><span class="quiet" aria-hidden="true">›</span>
       <h1><bdi>${name}</bdi></h1>
-      <div class="actions">
-        <button onClick=${() => change(name, latest)}>Write another value</button>
-        ${latest && latest.value !== null && html`<button onClick=${() => remove(name, latest)}>Delete</button>`}
-      </div>
+      ${document &&
+      mayWriteKey(name) &&
+      html`<div class="actions">
+        <button onClick=${() => editValue(name, latest)}>Write another value</button>
+        ${hasValue(latest) && html`<button onClick=${() => deleteValue(name, latest)}>Delete</button>`}
+      </div>`}
     </div>
     ${error && html`<p class="notice">${error}</p>`}
     ${lost.length > 0 &&
@@ -113,26 +125,21 @@ export function Key({ about: name }) {
 
 /** One write, with its differences from another one. */
 function Write({ write, against, name, latest }) {
-  const restore = () =>
-    confirm({
-      title: `Write the value of ${dated(write.written_at)} again`,
-      text: `It becomes the value of ${name} at all peers.`,
-      verb: "Write it",
-      act: () => put(name, write, latest),
-    });
+  const mayRestore = write !== latest && hasValue(write) && mayWriteKey(name) && (isEncrypted(write) || !isEncrypted(latest));
   return html`<article class="write" key=${write.stamp}>
     <p class="title small">
       <span>${dated(write.written_at)} by <strong>${write.by}</strong></span>
       <span class="quiet">${write.content_type}</span>
       ${write === latest && html`<span class="tag">current</span>`}
-      ${write !== latest && write.value !== null && html`<button class="small" onClick=${restore}>Write it again</button>`}
+      ${mayRestore && html`<button class="small" onClick=${() => restoreValue(name, latest, write)}>Write it again</button>`}
     </p>
     ${write.value === null ? html`<p class="quiet">deleted</p>` : html`<${Value} write=${write} against=${against} />`}
   </article>`;
 }
 
 function Value({ write, against }) {
-  if (write.encoding !== "utf-8") return html`<p class="quiet">${bytesOf(write).length.toLocaleString("en")} bytes of binary data</p>`;
+  const binary = describeBinary(write);
+  if (binary) return html`<p class="quiet">${binary}</p>`;
   const before = against?.encoding === "utf-8" ? (against.value ?? "") : "";
   const lines = against ? diff(before, write.value) : write.value.split("\n").map((line) => ({ kind: "same", line }));
   return html`<pre tabindex="0">${lines.map(
@@ -144,59 +151,4 @@ const SIGNS = { added: "+ ", removed: "− ", same: "  " };
 
 function mark(line, [from, to]) {
   return html`${line.slice(0, from)}<mark>${line.slice(from, to)}</mark>${line.slice(to)}`;
-}
-
-function bytesOf({ value, encoding }) {
-  if (encoding === "utf-8") return new TextEncoder().encode(value);
-  return Uint8Array.from(atob(value), (character) => character.charCodeAt(0));
-}
-
-/** Write a value, which ends when the latest one would have; return a function that restores that one. */
-export async function put(name, write, latest) {
-  const sendBytes = (each) =>
-    send("PUT", pathOfKey(name) + lifetimeOf(latest), {
-      raw: bytesOf(each),
-      headers: { "Content-Type": each.content_type },
-    });
-  await sendBytes(write);
-  return () => (latest && latest.value !== null ? sendBytes(latest) : send("DELETE", pathOfKey(name)));
-}
-
-function lifetimeOf(write) {
-  const query = new URLSearchParams();
-  if (write?.expires_at) query.set("ttl", Math.max(1, (Date.parse(write.expires_at) - Date.now()) / 1000));
-  if (write?.instance) query.set("instance", write.instance);
-  return `?${query}`;
-}
-
-function remove(name, latest) {
-  confirm({
-    title: `Delete ${name}`,
-    text: "This deletes it at all peers. Its last values stay in its history for a day.",
-    verb: "Delete it",
-    act: async () => {
-      await send("DELETE", pathOfKey(name));
-      return () => put(name, latest, latest);
-    },
-  });
-}
-
-export function change(name, latest) {
-  const isText = !latest || latest.encoding === "utf-8";
-  confirm({
-    title: `Write ${name}`,
-    text: "It becomes the value at all peers. A later write replaces it, and you can undo this one for ten seconds.",
-    verb: "Write it",
-    fields: [{ name: "value", label: "Value", long: true, value: isText ? (latest?.value ?? "") : "" }],
-    act: ({ value }) =>
-      put(
-        name,
-        {
-          value: value.replaceAll("\r\n", "\n"), // as forms of browsers write line ends
-          encoding: "utf-8",
-          content_type: isText && latest ? latest.content_type : "text/plain; charset=utf-8",
-        },
-        latest,
-      ),
-  });
 }

@@ -11,7 +11,7 @@ import { useSearch } from "../state/search.js";
 import { Age, duration, moment, Status, useClock, useMesh } from "../parts/common.js";
 import { Table } from "../parts/table.js";
 import { EventList } from "./events.js";
-import { InstanceTable } from "./instances.js";
+import { CHECK_KINDS, InstanceTable, linkToInstance, statusOf } from "./instances.js";
 import { clockFault, drainsOf, Forget, isGone, Maintenance, releaseOf } from "./member_facts.js";
 import { Paths } from "./member_paths.js";
 
@@ -122,12 +122,16 @@ function wellSaid(page) {
   return page.found === 1 ? "It is alive, and its instance is UP." : `It is alive, and all its ${counted(page.found, "instance")} are UP.`;
 }
 
+// By what the row of an instance shows, so that the verdict is never greener than a row.
+const shownAs = (value) => (instance) => statusOf(instance).value === value;
 const TROUBLES = [
-  ["bad", "DOWN", ({ status }) => status === "DOWN"],
-  ["warn", "UP but unverified, and may be gone", ({ status, verified }) => status === "UP" && !verified],
-  ["warn", "UP with a check warning", ({ status, verified, checks = [] }) => status === "UP" && verified && checks.some((check) => check.status === "warning")],
-  ["warn", "STARTING", ({ status }) => status === "STARTING"],
-  ["warn", "UNKNOWN", ({ status }) => status === "UNKNOWN"],
+  ["bad", "DOWN", shownAs("DOWN")],
+  ["bad", "UP but failing", shownAs("UP, failing")],
+  ["warn", "UP but unverified, and may be gone", shownAs("UP, unverified")],
+  ["warn", "UP but suspect", shownAs("UP, suspect")],
+  ["warn", "UP with a check warning", shownAs("UP, warning")],
+  ["warn", "STARTING", shownAs("STARTING")],
+  ["warn", "UNKNOWN", shownAs("UNKNOWN")],
   ["off", "out of service", ({ status }, member) => status === "OUT_OF_SERVICE" && !isOutOfService(member)],
 ];
 
@@ -166,7 +170,6 @@ function Instances({ name, page, error }) {
   <//>`;
 }
 
-const CHECK_KINDS = { critical: "bad", warning: "warn", starting: "warn", passing: "good" };
 const CHECK_ORDER = Object.keys(CHECK_KINDS);
 
 function Checks({ member, page: { instances, found } }) {
@@ -181,7 +184,7 @@ function Checks({ member, page: { instances, found } }) {
   const columns = [
     { name: "Check", main: true, sortBy: (row) => row.name, cell: (row) => row.name },
     { name: "Status", main: true, sortBy: (row) => CHECK_ORDER.indexOf(row.status), cell: (row) => html`<${Status} value=${row.status} kind=${CHECK_KINDS[row.status]} />` },
-    { name: "Instance", main: true, sortBy: (row) => row.instance.id, cell: ({ instance: { service, id } }) => html`<a href=${link("services", service, { q: id })}>${id}</a>` },
+    { name: "Instance", main: true, sortBy: (row) => row.instance.id, cell: ({ instance }) => html`<a href=${linkToInstance(instance)}>${instance.id}</a>` },
     { name: "Service", sortBy: (row) => row.instance.service, cell: (row) => row.instance.service },
     { name: "For", number: true, sortBy: (row) => -Date.parse(row.since), cell: (row) => html`<${Age} at=${row.since} now=${now} />` },
     { name: "Output", below: true, cell: (row) => row.output },

@@ -1,8 +1,9 @@
 // What the list of members and a member's page share: words for its facts, and the actions on it.
 
 import { html } from "../vendor/htm-preact.js";
-import { pathOf, send } from "../state/requests.js";
-import { confirm } from "../parts/actions.js";
+import { ask, pathOf, send } from "../state/requests.js";
+import { mayOperate } from "../state/rights.js";
+import { Changed, confirm, Declined } from "../parts/actions.js";
 
 export function isGone({ status }) {
   return status === "dead" || status === "left";
@@ -49,43 +50,66 @@ export function remarks(member) {
   return said.filter(Boolean).join("; ");
 }
 
+/** Begin or end this peer's maintenance, if that still is as `seen`; return the peer's response. */
+async function setMaintenance(seen, wanted) {
+  const { maintenance } = await ask("v1/info");
+  if (JSON.stringify(maintenance) !== JSON.stringify(seen)) {
+    const { by, reason } = maintenance ?? {};
+    throw new Declined(maintenance ? `Meanwhile ${by} has begun a maintenance${reason ? `: ${reason}` : ""}.` : "The maintenance has ended meanwhile.");
+  }
+  const request = wanted ? send("PUT", "v1/maintenance", { body: { reason: wanted.reason || null } }) : send("DELETE", "v1/maintenance");
+  return (await request).json();
+}
+
 /** Take all instances of this peer out of service, or back; no peer can do this for another one. */
-export function Maintenance({ info }) {
-  const begin = (reason) => send("PUT", "v1/maintenance", { body: reason ? { reason } : {} });
-  const end = () => send("DELETE", "v1/maintenance");
-  const { maintenance } = info;
-  const change = maintenance
+export function Maintenance({ info: { name, maintenance } }) {
+  if (!mayOperate()) return null;
+  const act = async (fields) => {
+    const { maintenance: written, emptied = [] } = await setMaintenance(maintenance, !maintenance && fields);
+    const outcome = emptied.length ? `done; left with nothing UP: ${emptied.join(", ")}` : "done";
+    return { outcome, undo: () => setMaintenance(written, maintenance) };
+  };
+  const question = maintenance
     ? {
-        title: `End the maintenance of ${info.name}`,
+        title: `End the maintenance of ${name}`,
         text: "Its instances get the status that their services report again.",
         verb: "End maintenance",
-        act: async () => {
-          await end();
-          return () => begin(maintenance.reason);
-        },
       }
     : {
-        title: `Take ${info.name} out of service`,
+        title: `Take ${name} out of service`,
         text: "Lookups return none of its instances, until you end the maintenance. The peer keeps running.",
         verb: "Take it out",
         fields: [{ name: "reason", label: "Reason, for other operators", maxlength: 200 }],
-        act: async ({ reason }) => {
-          await begin(reason);
-          return end;
-        },
       };
-  return html`<button onClick=${() => confirm(change)}>
+  return html`<button onClick=${() => confirm({ ...question, act })}>
     ${maintenance ? "End the maintenance of this peer" : "Take this peer out of service"}
   </button>`;
 }
 
-export function Forget({ member: { name }, small }) {
-  const ask = () =>
-    confirm({
-      title: `Forget ${name}`,
-      text: "All peers drop it and the instances that were registered at it. If it is still running, it comes back.",
-      verb: "Forget it",
-      finish: (how) => send("DELETE", pathOf("members", name), how),
-    });
-  return html`<button class=${small ? "small" : ""} aria-label=${`Forget ${name}`} onClick=${ask}>Forget</button>`;
+// As in peers/fronts/native/_attention.py.
+const NEVER_FORGET = "Never forget members during a partition, or both sides accept conflicting writes.";
+
+function forget(seen) {
+  const { name } = seen;
+  const act = async () => {
+    const present = (await ask("v1/members")).members.find((member) => member.name === name);
+    if (present && isGone(present) && present.epoch !== seen.epoch) {
+      seen = present;
+      throw new Changed("It has restarted meanwhile, and is gone again.");
+    }
+    // The peer refuses a member that is alive.
+    const { warning } = await (await send("DELETE", pathOf("members", name))).json();
+    return { outcome: warning ? `done; ${warning}` : "done" };
+  };
+  confirm({
+    title: `Forget ${name}`,
+    text: "All peers drop it and the instances that were registered at it. You cannot undo this, so do it only if it is gone for good.",
+    warning: seen.status === "dead" && `${seen.cut_off ? "It may only be cut off, and still be running. " : ""}${NEVER_FORGET}`,
+    verb: "Forget it",
+    act,
+  });
+}
+
+export function Forget({ member, small }) {
+  return mayOperate() && html`<button class=${small ? "small" : ""} aria-label=${`Forget ${member.name}`} onClick=${() => forget(member)}>Forget</button>`;
 }

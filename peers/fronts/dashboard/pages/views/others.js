@@ -1,6 +1,7 @@
 // The views that the first screen does not need; main.js loads them after it.
 
 export { Events } from "./events.js";
+export { Instance } from "./instance.js";
 export { Instances } from "./instances.js";
 export { Key, Keys } from "./keys.js";
 export { Member } from "./member.js";

@@ -7,7 +7,9 @@
 import { html } from "../vendor/htm-preact.js";
 import { link } from "../state/address.js";
 import { isExpected, isOutOfService, standing } from "../state/members.js";
-import { send } from "../state/requests.js";
+import { ask, send } from "../state/requests.js";
+import { mayOperate } from "../state/rights.js";
+import { Changed } from "../parts/actions.js";
 import { amount } from "../parts/chart.js";
 import { confirm, dated, duration, moment, StatusBar, useClock, useMesh } from "../parts/common.js";
 import { Convergence } from "./convergence.js";
@@ -109,9 +111,10 @@ function verdict(info, services, problems, count) {
   const said = services.length ? `${mesh}, and every service has an instance UP.` : `${mesh}. No service is registered yet.`;
   const failing = sum(services, ({ statuses }) => (statuses.DOWN ?? 0) + (statuses.UNKNOWN ?? 0));
   const fail = failing === 1 ? "1 instance fails" : `${figure(failing)} instances of ${counted(lacking, "service")} fail`;
-  const detail = lacking ? `${said} ${fail}.` : said;
+  const notices = problems.filter(({ level }) => level === "notice");
+  const detail = lacking ? `${said} ${fail}.` : notices.length ? `${said} ${notices[0].title}.` : said;
   if (info.maintenance) return { ...LEVELS.planned, title: `${info.name} is out of service for maintenance`, detail };
-  return { ...WELL, title: lacking || info.compare_and_set ? "All services are available" : "All is well", detail };
+  return { ...WELL, title: lacking || notices.length ? "All services are available" : "All is well", detail };
 }
 
 /** A large number that leads to its list; `notes` are `[count, words, kind]`, and `calm` stands in for none. */
@@ -269,11 +272,26 @@ function Largest({ services }) {
     </ul>`;
 }
 
+/** Return how many instances of each service are preserved; a lost service counts as one. */
+function lossesOf({ preserved, lost_services: lost }) {
+  const counts = new Map(lost.map(({ service }) => [service, 1]));
+  for (const { service, instances } of preserved) counts.set(service, (counts.get(service) ?? 0) + instances);
+  return counts;
+}
+
 /** A button that drops the preserved instances of lost peers, and dismisses lost services. */
 function AcceptLoss({ preserved, lost }) {
-  if (!preserved.length && !lost.length) return null;
+  if (!mayOperate() || (!preserved.length && !lost.length)) return null;
   const all = counted(sum(preserved, ({ instances }) => instances), "instance");
-  const accept = () =>
+  const accept = () => {
+    let seen = lossesOf({ preserved, lost_services: lost });
+    const act = async () => {
+      const present = lossesOf(await ask("v1/info"));
+      const further = [...present.keys()].filter((service) => present.get(service) > (seen.get(service) ?? 0));
+      seen = present;
+      if (further.length) throw new Changed(`More was lost meanwhile, of ${further.join(", ")}.`);
+      await send("POST", "v1/accept-loss");
+    };
     confirm({
       title: "Accept the loss",
       text: [
@@ -283,7 +301,8 @@ function AcceptLoss({ preserved, lost }) {
         .filter(Boolean)
         .join(" "),
       verb: preserved.length ? "Drop them" : "Accept",
-      finish: (how) => send("POST", "v1/accept-loss", how),
+      act,
     });
+  };
   return html`${" "}<button class="small" onClick=${accept}>Accept the loss</button>`;
 }

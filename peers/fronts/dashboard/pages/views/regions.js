@@ -6,6 +6,7 @@ import { html } from "../vendor/htm-preact.js";
 import { link, useQuery } from "../state/address.js";
 import { usePolled } from "../state/polled.js";
 import { pathOf, send } from "../state/requests.js";
+import { mayOperate } from "../state/rights.js";
 import { confirm, duration, milliseconds, Reasons, Status, StatusBar, useMesh } from "../parts/common.js";
 import { Filters, Search } from "../parts/filters.js";
 import { Table } from "../parts/table.js";
@@ -53,9 +54,10 @@ function GiveUp({ name, instances }) {
       title: `Drop ${name}`,
       text: `All peers of this region drop its ${instances.toLocaleString("en")} instances. If it returns, they return too.`,
       verb: "Drop it",
-      finish: (how) => send("POST", pathOf("regions", name, "accept-loss"), how),
+      // The peer refuses a region that has returned.
+      act: async () => void (await send("POST", pathOf("regions", name, "accept-loss"))),
     });
-  return html`<div class="actions"><button class="small" onClick=${ask}>Drop</button></div>`;
+  return mayOperate() && html`<div class="actions"><button class="small" onClick=${ask}>Drop</button></div>`;
 }
 
 const SERVICE_COLUMNS = [

@@ -3,8 +3,9 @@
 import { html } from "../vendor/htm-preact.js";
 import { link } from "../state/address.js";
 import { usePolled } from "../state/polled.js";
-import { change, pathOfKey, put, useKeys } from "./keys.js";
-import { confirm } from "../parts/actions.js";
+import { mayWriteKey } from "../state/rights.js";
+import { editValue, pathOfKey, replaceValue } from "./key_actions.js";
+import { useKeys } from "./keys.js";
 import { dated, useMesh } from "../parts/common.js";
 
 const PREFIX = "gossamer/traffic/";
@@ -46,7 +47,7 @@ export function Traffic({ service }) {
     return html`<section class="card" aria-labelledby="traffic-title">
       <header>
         <h2 id="traffic-title">Traffic rules</h2>
-        ${document && html`<button class="small" onClick=${() => change(name, latest)}>Add rules</button>`}
+        ${document && mayWriteKey(name) && html`<button class="small" onClick=${() => editValue(name, latest)}>Add rules</button>`}
       </header>
       ${document
         ? html`<p>There are none${failover && " within a region"}: each caller uses its own defaults.</p>
@@ -55,20 +56,19 @@ export function Traffic({ service }) {
       ${failover}
     </section>`;
   }
-  const end = () =>
-    confirm({
-      title: `Remove the traffic rules of ${service}`,
-      text: "Callers return to their own defaults, and any canary is removed.",
-      verb: "Remove rules",
-      act: () => put(name, NONE, latest),
-    });
+  const removal = {
+    title: `Remove the traffic rules of ${service}`,
+    text: "Callers return to their own defaults, and any canary is removed.",
+    verb: "Remove rules",
+  };
   return html`<section class="card" aria-labelledby="traffic-title">
     <header>
       <h2 id="traffic-title">Traffic rules</h2>
-      <div class="actions">
-        <button class="small" onClick=${() => change(name, latest)}>Edit rules</button>
-        <button class="small" onClick=${end}>Remove rules</button>
-      </div>
+      ${mayWriteKey(name) &&
+      html`<div class="actions">
+        <button class="small" onClick=${() => editValue(name, latest)}>Edit rules</button>
+        <button class="small" onClick=${() => replaceValue(name, latest, removal, () => NONE)}>Remove rules</button>
+      </div>`}
     </header>
     <pre tabindex="0" aria-label="Traffic rules">${latest.value.trim()}</pre>
     <p class="small quiet">written by ${latest.by} at ${dated(latest.written_at)}</p>

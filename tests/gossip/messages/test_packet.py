@@ -58,7 +58,7 @@ _messages: st.SearchStrategy[Message] = st.one_of(
     st.builds(Ping, _sequences, st.one_of(st.just(""), _names)),
     st.builds(Ping, _sequences, _names, st.integers(0, 15), _sources, _paddings),
     st.builds(Ack, _sequences, _roots, st.none() | _epochs, _sources, _paddings),
-    st.builds(ReceiptRequest, _sequences, _versions),
+    st.builds(ReceiptRequest, _sequences, _versions, st.booleans()),
     st.builds(
         Renew, _sequences,
         st.lists(st.binary(min_size=MARK_SIZE, max_size=MARK_SIZE), min_size=1).map(tuple),
@@ -147,6 +147,7 @@ _GOOD: list[tuple[list[object], Message]] = [
     ([5, 1], LeaveNotice(1)),
     ([6, 1, _ROOT], Relayed(1, _ROOT)),
     ([7, 1, 2], ReceiptRequest(1, 2)),
+    ([7, 1, 2, True], ReceiptRequest(1, 2, stored=True)),
     ([8, 1], ReceiptReply(1)),
     ([9, 1], Gone(1)),
     ([10, 1, b"mark-1mark-2"], Renew(1, (b"mark-1", b"mark-2"))),

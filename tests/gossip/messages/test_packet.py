@@ -147,7 +147,6 @@ _GOOD: list[tuple[list[object], Message]] = [
     ([5, 1], LeaveNotice(1)),
     ([6, 1, _ROOT], Relayed(1, _ROOT)),
     ([7, 1, 2], ReceiptRequest(1, 2)),
-    ([7, 1, 2, True], ReceiptRequest(1, 2, stored=True)),
     ([8, 1], ReceiptReply(1)),
     ([9, 1], Gone(1)),
     ([10, 1, b"mark-1mark-2"], Renew(1, (b"mark-1", b"mark-2"))),

@@ -110,8 +110,13 @@ class Saving:
             )
         return partial(self._secure, durable, replicas) if durable or replicas else None
 
+    def _committed(self) -> int:
+        """Return the count of lasting changes, all of which the disk's writer then knows."""
+        self._life.drain()  # another request may have deferred its commit
+        return self._life.writes.lasting
+
     async def _secure(self, durable: bool, replicas: int) -> tuple[str, ...]:
-        life, wanted = self._life, self._life.writes.lasting
+        life, wanted = self._life, self._committed()
         with trio.move_on_after(_STRICT_WITHIN):
             if durable and life.disk is not None:
                 await life.disk.secured()
@@ -138,7 +143,7 @@ class Saving:
 
     async def _save(self) -> bool:
         """Wait briefly until all lasting changes so far are saved; return whether they are."""
-        disk, wanted = self._life.disk, self._life.writes.lasting
+        disk, wanted = self._life.disk, self._committed()
         if wanted and disk is None and not self._others():
             return False  # the peers that had them are gone
         if self._saved >= wanted:

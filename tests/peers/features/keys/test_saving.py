@@ -3,7 +3,7 @@
 import json
 import logging
 import sqlite3
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import pytest
 import trio
@@ -156,6 +156,28 @@ async def test_a_hanging_disk_delays_only_lasting_changes(tmp_path, monkeypatch,
         reply, took = await ask(ports, LASTING["key"])
         assert (reply.status, reply.headers[MARK], took) == (201, "true", pytest.approx(0.5))
         monkeypatch.undo()
+
+
+@pytest.mark.parametrize("durable", [None, True])
+async def test_no_write_counts_as_saved_because_another_caller_waits(
+    durable, tmp_path, monkeypatch, autojump_clock
+):
+    async def secure_in_every_pass():
+        while True:
+            with suppress(Unavailable):
+                await peer.secure(durable=durable)
+            await trio.lowlevel.checkpoint()
+
+    async with serving(data_dir=tmp_path) as (ports, _), trio.open_nursery() as nursery:
+        peer = ports.peer
+        await peer.secure(durable=True)
+        hanging_disk(peer, monkeypatch)
+        for _ in range(20):  # so that one of them runs between the write and its group commit
+            nursery.start_soon(secure_in_every_pass)
+        reply, _ = await ask(ports, LASTING["key"])
+        nursery.cancel_scope.cancel()
+        monkeypatch.undo()
+    assert MARK in reply.headers
 
 
 async def test_another_peer_stands_in_for_a_failing_disk(tmp_path, monkeypatch, autojump_clock):

@@ -1,5 +1,7 @@
 """A mesh without any disk does not pretend to store."""
 
+import json
+from base64 import b64encode
 from contextlib import asynccontextmanager
 
 import pytest
@@ -133,6 +135,17 @@ async def test_commands_name_both_remedies(autojump_clock):
             assert "--data-dir DIR, or this one with --data-dir off" in " ".join(
                 outcome.err.split()
             )
+
+
+async def test_an_import_states_the_refusal_once_and_writes_its_rules(autojump_clock, tmp_path):
+    values = {f"k{number}": b"1" for number in range(5)}
+    values["gossamer/traffic/orders"] = b'timeout = "5s"'
+    items = [{"key": key, "flags": 0, "value": b64encode(values[key]).decode()} for key in values]
+    (file := tmp_path / "keys.json").write_text(json.dumps(items))
+    async with running() as (_, start):
+        outcome = await run_over((await start()).native, "kv", "import", str(file))
+    assert (outcome.code, outcome.err.count("has a disk")) == (2, 1)
+    assert "Wrote 1 key, and skipped 5." in outcome.err
 
 
 @pytest.mark.processes

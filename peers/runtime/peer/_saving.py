@@ -135,8 +135,8 @@ class Saving:
         await trio.lowlevel.checkpoint()
         if not await self._save():
             raise Unavailable(
-                "the change was applied, but no disk and no other peer has it yet, so it may end"
-                " with this peer",
+                "the change was applied, but no disk and no other peer has confirmed it, so it may"
+                " end with this peer",
                 field="replicas" if self._life.disk is None else "durable",
             )
         return ()

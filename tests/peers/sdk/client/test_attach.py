@@ -567,7 +567,7 @@ def test_event_loops_await_it(peer, run):
             index = program.kv.index
             peer.kv.put("app/a", "1")
             assert await program.kv.changed("app/", index, timeout=20) > index
-            with pytest.raises(Unavailable, match="no other peer has it"):
+            with pytest.raises(Unavailable, match="no other peer has confirmed it"):
                 await program.secure()
             await program.leave()
             assert not program.is_running

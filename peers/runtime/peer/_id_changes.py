@@ -19,7 +19,7 @@ async def rename_shared_ids(
         extra = {"peer": peer, "about": (service, former_id)}
         conflict = f"another host has instance {former_id} of {service} too"
         try:
-            with life.acting() as now:
+            with life.acting(by_itself=True) as now:
                 instance = registry.rename_shared(service, former_id, now)
         except GossamerError as error:
             logger.warning("%s, and this one cannot be renamed: %s", conflict, error, extra=extra)

@@ -122,7 +122,7 @@ class HostNameWatch:
             self._pending.discard(name)
         if ip != self._names.found.get(name) or name in self._names.incomplete:
             try:
-                with self._life.acting() as now:
+                with self._life.acting(by_itself=True) as now:
                     self._registry.locate(name, ip, now)
             except (Conflict, Unavailable):
                 pass  # this peer publishes nothing now

@@ -283,10 +283,13 @@ class Lifecycle:
         self._driver.drain()
 
     @contextmanager
-    def acting(self, *, publishes: bool = True, subject: str | None = None) -> Iterator[float]:
+    def acting(
+        self, *, publishes: bool = True, subject: str | None = None, by_itself: bool = False
+    ) -> Iterator[float]:
         """Run an action in the block, with the present time; then send its changes to other peers.
 
         With the `subject` that it writes, an action for an HTTP request joins a group commit.
+        What the peer does `by_itself`, such as a check, is no lasting change: it would do it again.
         Raises `Unavailable` if the peer is leaving or has stopped, and `Conflict` if the action
         publishes and another process has the peer's name; the block does not run then.
         """
@@ -302,7 +305,7 @@ class Lifecycle:
             self.writes.refused_full += error.field is not None  # it names the limit
             raise
         finally:
-            self.writes.note_since(version)
+            self.writes.note_since(version, may_last=not by_itself)
             if not is_deferred:
                 self._driver.drain()
 

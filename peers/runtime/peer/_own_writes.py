@@ -61,13 +61,14 @@ class OwnWrites:
         """The version of the peer's own part."""
         return self._gossip.parts[self._gossip.name].version
 
-    def note_since(self, version: int) -> None:
+    def note_since(self, version: int, *, may_last: bool) -> None:
         """Note what an action has published after a version."""
         part = self._gossip.parts[self._gossip.name]
         if part.version == version:
             return
         operations = part.since(version)
-        if self._has_lasting(part.records.items() if operations is None else operations):
+        changes = part.records.items() if operations is None else operations
+        if may_last and self._has_lasting(changes):
             self.note_lasting()
         else:
             note_request(is_lasting=False)

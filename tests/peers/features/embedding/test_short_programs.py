@@ -12,6 +12,7 @@ from virtual.whole_peers import alive, open_town, until
 
 import gossamer.asyncio
 from gossamer import PeerConfig, Unavailable, open_peer, run_in_thread, start_peer
+from gossamer.peers.runtime.health import CheckFailed, TcpCheck
 
 SEED = "10.0.0.1:7940"
 KEYS = {f"k{number}": "x" * 500 for number in range(300)}
@@ -139,6 +140,25 @@ async def test_without_its_mesh_only_unconfirmed_writes_fail_a_job(
     assert await run(tmp_path / "a", writes_late=False) is None
     assert not losses(caplog)
     assert "has lost its mesh" in await run(tmp_path / "b", writes_late=True)
+
+
+async def test_the_result_of_a_check_is_no_write_of_the_program(
+    autojump_clock, monkeypatch, caplog
+):
+    async def connect(*_):
+        if not seed.is_running:
+            raise CheckFailed("no route to host")
+
+    monkeypatch.setattr(TcpCheck, "run", connect)
+    async with open_town() as town:
+        seed = await town.start(1)
+        async with job(town) as peer:
+            peer.register("db", address="10.9.9.9", port=1, permanent=True, checks=[{"tcp": True}])
+            await until(lambda: seed.lookup("db"), 5)
+            await peer.secure()
+            seed.abort()
+            await until(lambda: not peer.lookup("db"), 120)
+    assert not losses(caplog)
 
 
 async def test_a_decision_about_another_peers_instance_is_handed_over(autojump_clock):

@@ -3,6 +3,7 @@
 import asyncio
 import subprocess
 import sys
+from base64 import b64encode
 from contextlib import asynccontextmanager, contextmanager
 
 import pytest
@@ -52,6 +53,22 @@ async def test_a_job_reads_and_writes_beside_hundreds_of_keys(autojump_clock):
                 peer.kv.put("limit", "10")
             peer.kv.put("a", "1")
         assert (seed.kv.get("limit").text, seed.kv.get("a").text) == ("500", "1")
+
+
+async def test_the_start_waits_while_a_job_switches_to_the_key_of_the_mesh(
+    autojump_clock, tmp_path
+):
+    def key_file(name, use, *ids):
+        keys = "".join(f'{n} = "{b64encode(bytes([n]) * 32).decode()}"\n' for n in ids)
+        (path := tmp_path / name).write_text(f"use = {use}\n[keys]\n{keys}")
+        path.chmod(0o600)
+        return path
+
+    async with open_town() as town:
+        seed = await town.start(1, key_file=key_file("rotated.key", 2, 2))
+        seed.kv.put("a", "1")
+        async with job(town, key_file=key_file("appended.key", 1, 1, 2)) as peer:
+            assert peer.kv.get("a")
 
 
 async def test_a_silent_seed_delays_the_start_by_a_second(autojump_clock):
@@ -244,6 +261,15 @@ def test_each_form_waits_hands_over_and_reports_a_loss(form, caplog):
     with raises(KeyError):
         form(config, write_and_fail)
     assert len(losses(caplog)) == 2
+
+
+@pytest.mark.sockets
+def test_the_start_waits_while_a_job_follows_its_seed_to_loopback():
+    address = free_address()
+    with run_in_thread(PeerConfig(bind=address)) as seed:
+        seed.kv.put("a", "1")
+        with run_in_thread(PeerConfig(bind="0.0.0.0:0", join=[address])) as peer:
+            assert peer.kv.get("a")
 
 
 @pytest.mark.sockets

@@ -524,8 +524,9 @@ class Template:
         left = []
         for each in found:
             subject = each.service, f"{each.id} in {each.region}" if each.region else each.id
-            self._given[subject] = each
-            if subject not in self._hidden and self._failing.get(subject) != each:
+            # With a canary, another lookup can give the same instance another weight.
+            first = self._given.setdefault(subject, each)
+            if subject not in self._hidden and self._failing.get(subject) != first:
                 left.append(each)
         self._has_emptied |= bool(found) and not left
         return found.only(lend_weights(tuple(left)))

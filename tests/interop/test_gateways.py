@@ -173,7 +173,7 @@ async def test_nginx_refuses_one_instance_and_takes_the_others(tmp_path: Path) -
 def test_nginx_takes_a_copy_of_a_file_for_each_service(tmp_path: Path, file: str) -> None:
     """The copies repeat their `map` lines, and a service's name need not be valid in a variable."""
     template = jinja2.Template((DEPLOY / "nginx" / file).read_text())
-    original = template.render(lookup=lambda _: [])
+    original = template.render(lookup=lambda *_, **__: [])
     copies = "".join(
         original.replace("orders", service).replace(":8000", f":{free_port()}")
         for service in ("my-orders", "my-payments")

@@ -22,7 +22,7 @@ from gossamer.cli.gateways._pools import Pools, PoolUncertain
 from gossamer.cli.gateways._render_loop import RenderLoop
 from gossamer.cli.gateways._service_watch import ServiceWatch
 from gossamer.cli.gateways._template_renderer import RenderFailed, Template
-from gossamer.peers.model import Instance, Lookup, Reason, format_address
+from gossamer.peers.model import Canary, Instance, Lookup, Reason, Traffic, format_address
 from gossamer.testing import make_instance
 
 TEMPLATE = """\
@@ -514,3 +514,23 @@ async def test_a_reload_may_leave_a_daemon_that_keeps_its_output_open(tmp_path):
         gate.touch()
         while not await done.exists():  # noqa: ASYNC110 - another process writes it
             await trio.sleep(0.02)
+
+
+@pytest.mark.parametrize(("percent", "serving", "idle"), [(0, 8081, 8082), (100, 8082, 8081)])
+def test_a_version_without_a_share_is_no_server_of_weight_0(template, percent, serving, idle):
+    """nginx refuses `weight=0`. The shipped template keeps that version as a backup."""
+    instances = ONE, make_instance(port=8082, tags=("v2",)), make_instance(port=8083, suspect=True)
+    pools = pools_of(*instances)
+    pools.store_rules(Lookup("orders"), Traffic(canary=Canary.read(f"v2 {percent}%")))
+    template.write_text('{% for i in lookup("orders") %}{{ i.port }}={{ i.weight }} {% endfor %}')
+    assert Template(template).render(pools).split() == [f"{serving}=255"]
+    shipped = Template(Path(__file__).parents[3] / "deploy/nginx/orders.conf.j2").render(pools)
+    servers = re.findall(r"server 10.0.0.1:(\d+) (\S+)", shipped)
+    assert servers == [(str(serving), "weight=255"), (str(idle), "backup")]
+
+
+def test_a_bad_canary_is_left_out_of_each_lookup(template):
+    pools = pools_of(ONE, make_instance(port=8082, tags=("v2",)))
+    pools.store_rules(Lookup("orders"), Traffic(canary=Canary.read("v2 5%")))
+    template.write_text(TEMPLATE + TEMPLATE.replace('"orders"', '"orders", all=true'))
+    assert Template(template).render(pools) == 2 * file_of("10.0.0.1:8081;  # a")

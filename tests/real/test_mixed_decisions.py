@@ -57,3 +57,4 @@ def test_commands_name_the_earlier_peer_and_work_at_both(tmp_path):
         for selector in ("--member", "old"), ("--instance", "orders/o2"):
             listed = gossamer("instances", *selector, http=new.http).out
             assert ("o1" in listed, "o2" in listed) == (False, True)
+        assert old.ask("PUT", path, new.ask("GET", path)[1] | {"weight": 6})[0] == 200

@@ -427,7 +427,7 @@ class SearchRoutes:
         for service, some in ids.items():
             for instance in self._instances_of(service, some, pace):
                 try:
-                    pieces[service, instance.id] = encode_json(instance.to_json())
+                    pieces[service, instance.id] = encode_json(_show_instance(instance))
                 except Exception as error:  # noqa: BLE001 - it must not hide the others
                     self._catalog.set_aside(instance, error, by="http")
                 if pace.is_due(_ENCODED):
@@ -495,6 +495,13 @@ def _page(
 
 def _frequent(counts: Counter[str], most: int) -> list[str]:
     return sorted([value for value, _ in counts.most_common(most)], key=natural)
+
+
+def _show_instance(instance: Instance) -> InstanceJson:
+    shown = instance.to_json()
+    if instance.registered_with is not None:
+        shown["registered_with"] = instance.registered_with
+    return shown
 
 
 def _show(service: Service, matching: int, matches: list[tuple[str, str]]) -> FoundServiceJson:

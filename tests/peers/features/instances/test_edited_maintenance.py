@@ -5,6 +5,7 @@ import trio
 from virtual.http_wire import serve_lab
 from virtual.whole_peers import open_town
 
+from gossamer.peers.model import Instance, own_override
 from gossamer.peers.runtime.peer import http_front
 
 pytestmark = pytest.mark.long
@@ -47,6 +48,10 @@ async def covering(peers, beating):
     async def is_out():
         await beat(beating, 2)
         [status] = {peer.find("web", "w1").status for peer in peers}
+        document = (await ask(peers[-1], "GET", PATH)).json
+        # Clients restore an instance's own override, so they must tell it from maintenance.
+        assert own_override(Instance.from_json(document)) is None
+        assert status != "UP" or "registered_with" not in document
         return status == "OUT_OF_SERVICE"
 
     names = []

@@ -52,5 +52,7 @@ class Resolver:
 
 def open_resolver(peer: Peer, **settings: Any) -> Resolver:
     """Return a client of a front with these settings."""
-    front = DnsFront(DnsConfig(**settings), zone=peer.config.zone, own=lambda: peer.address)
+    front = DnsFront(
+        DnsConfig(**settings), zone=peer.config.zone, own=lambda: peer.address, rules=peer._rules
+    )
     return Resolver(front.responder(peer))

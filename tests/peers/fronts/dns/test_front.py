@@ -212,7 +212,7 @@ async def test_what_happens_is_counted(served: Peer, at: Address) -> None:
 
 async def test_the_connection_that_is_idle_longest_makes_room(served: Peer) -> None:
     """A flood of connections cannot lock out new clients."""
-    front = DnsFront(DnsConfig(), zone=None, own=lambda: served.address, connections=4)
+    front = DnsFront(DnsConfig(), zone=None, own=lambda: served.address, rules={}, connections=4)
     async with trio.open_nursery() as nursery:
         at = await nursery.start(front.serve, served, ("127.0.0.1", 0))
         streams = [await trio.open_tcp_stream(*at) for _ in range(4)]

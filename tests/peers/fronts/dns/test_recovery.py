@@ -243,6 +243,6 @@ def test_only_small_responses_are_kept_in_all_their_orders(records, is_kept):
 
 
 def test_other_traffic_rules_do_not_let_a_tag_fail_over():
-    regions = DnsRegions(Mock(traffic=lambda _: Traffic(retries=1)))
+    regions = DnsRegions(Mock(traffic=lambda _: Traffic(retries=1)), {})
     local = Lookup("orders")
     assert regions.for_subset(local, list) is local

@@ -60,7 +60,7 @@ async def test_tcp_has_room_for_thousands(peer: Peer, autojump_clock: MockClock)
     assert not message.flags & dns.flags.TC
     # Fewer SRV records fit, and each peer sends another selection.
     fronts = (
-        DnsFront(DnsConfig(), zone=None, own=lambda at=at: (at, 1))  # type: ignore[misc]
+        DnsFront(DnsConfig(), zone=None, own=lambda at=at: (at, 1), rules={})  # type: ignore[misc]
         for at in ("10.0.0.1", "10.0.0.4", "10.0.0.6")
     )
     told = [

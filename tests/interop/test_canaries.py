@@ -85,3 +85,17 @@ def test_envoy(peers, tmp_path, old_zone):
             peer.register("orders", instance.name, **place, **fields)
         shop.caller(xds, zone="near").end()
         assert_shares(peer, shop.envoy)
+
+
+def test_haproxy_retries_no_dead_server_twice(site):
+    """`balance random` avoids only the server of the last attempt."""
+    if find_program("haproxy-dns") is None:
+        pytest.skip("needs HAProxy")
+    for address in OLD + NEW:
+        site.add(address)
+    site.open_gateway("haproxy-dns")
+    gateway = f"127.0.0.1:{site.port}"
+    eventually(lambda: responders(gateway, 50).keys() == {*OLD, *NEW}, LIMIT, pause=0.2)
+    for address in OLD[1], *NEW:
+        site.kill(address)
+    assert responders(gateway, 50) == {OLD[0]: 50}

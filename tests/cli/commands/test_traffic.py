@@ -59,7 +59,8 @@ def test_rules_are_undone_without_the_right_to_read(tmp_path) -> None:
     file.write_text(f'[deploy]\ntoken = "{token}"\nscopes = ["traffic:orders"]\n')
     file.chmod(0o600)
     with peers_in(tmp_path) as peers:
-        peer = peers.start("guarded", "--http-token-file", str(file))
+        disk = "--data-dir", str(tmp_path / "data")
+        peer = peers.start("guarded", "--http-token-file", str(file), *disk)
         undone = gossamer("traffic", "orders", "none", http=peer.http, GOSSAMER_TOKEN=token)
     assert (undone.code, undone.out, undone.err) == (0, "orders: no traffic rules\n", "")
 

@@ -17,7 +17,7 @@ from gossamer.cli.gateways._pools import Pools
 from gossamer.client import Client
 from gossamer.peers.runtime.peer import http_front
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.extras]
 
 OLD, NEW = ("10.0.1.1", "10.0.1.2"), ("10.0.2.1", "10.0.2.2")
 DRAWS = 4000
@@ -119,8 +119,7 @@ class Callers:
 
 ROWS = [
     *("choose", "client", "one_and_exec", "balancer", "srv", "address_records"),
-    *("render", "sync", "agent"),
-    *(pytest.param(row, marks=pytest.mark.extras) for row in ("xds_tcp", "xds_http")),
+    *("render", "sync", "agent", "xds_tcp", "xds_http"),
 ]
 # The canary's rule, the fields of the old and of the new instances, and the share of the new ones.
 # The columns follow each other at one peer, so a cache that keeps an outdated rule fails too.

@@ -246,6 +246,25 @@ def test_a_key_is_deleted(page: Page, peer: RunningPeer) -> None:
     assert value(peer, "app/host") == "first"
 
 
+@pytest.mark.parametrize("has_disk", [False, True])
+def test_an_unsaved_change_is_marked(page, peers, peer, tmp_path: Path, has_disk):
+    """That holds for an undo too, but not for a later action that needs no saving."""
+    if has_disk:
+        peer = peers.start("b", "--profile", "local", "--data-dir", str(tmp_path / "data"))
+        peer.register("orders", "one")
+    visit(page, peer, "keys/k")
+    marked = page.locator(".toast.warn", has_text="not saved yet")
+    act(page, "Write another value", "Write it", Value="new")
+    expect(page.locator(".toast")).to_contain_text("Write k: done")
+    expect(marked).to_have_count(0 if has_disk else 1)
+    press(page, "Undo")
+    expect(page.locator(".toast")).to_contain_text("Undone")
+    expect(marked).to_have_count(0 if has_disk else 1)
+    page.evaluate("location.hash = '#/instances'")
+    act(page, "Deregister", "Deregister it")
+    expect(page.locator(".toast").last).to_have_text("Deregister one: done")
+
+
 # What the page has not seen
 
 

@@ -5,9 +5,11 @@
 
 import { html, useEffect, useRef, useState } from "../vendor/htm-preact.js";
 import { refresh } from "../state/mesh.js";
-import { Refused } from "../state/requests.js";
+import { Refused, unsavedCount } from "../state/requests.js";
 
 const UNDO = 10_000;
+// As in cli/common/client.py.
+const NOT_SAVED = "The change is not saved yet: no disk and no other peer has confirmed it.";
 let openDialog = () => {};
 let showToast = () => {};
 
@@ -56,8 +58,15 @@ function describeFailure(title, error) {
   return `${title}: the peer did not respond, so this may not have happened.`;
 }
 
+/** Carry out an action or an undo; return its result, and `isUnsaved`. */
+async function carryOut(action) {
+  const before = unsavedCount;
+  const result = await action();
+  return { ...result, isUnsaved: unsavedCount > before };
+}
+
 /** A message after an action; it has the focus, which returns to the former element at the end. */
-function Toast({ title, text, undo, isBad, drop }) {
+function Toast({ title, text, undo, isBad, isUnsaved, drop }) {
   const place = useRef(null);
   useEffect(() => {
     if (!undo) return undefined;
@@ -69,15 +78,15 @@ function Toast({ title, text, undo, isBad, drop }) {
   const click = async () => {
     drop();
     try {
-      await undo();
-      showToast({ text: "Undone" });
+      const { isUnsaved } = await carryOut(undo);
+      showToast({ text: "Undone", isUnsaved });
     } catch (error) {
       showToast({ text: describeFailure(`Undo of "${title}"`, error), isBad: true });
     }
     refresh();
   };
-  return html`<div class=${`toast ${isBad ? "bad" : ""}`} tabindex="-1" ref=${place}>
-    <span>${text}</span>
+  return html`<div class=${`toast ${isBad ? "bad" : isUnsaved ? "warn" : ""}`} tabindex="-1" ref=${place}>
+    <span>${text}${isUnsaved && html`<br /><strong>${NOT_SAVED}</strong>`}</span>
     ${undo && html`<button onClickCapture=${ignoreRepeat} onClick=${click}>Undo</button>`}
   </div>`;
 }
@@ -104,9 +113,9 @@ function Question({ title, text, warning, verb, fields, act, close }) {
     isBusy.current = true;
     dialog.current.ariaBusy = "true";
     try {
-      const { undo, outcome = "done" } = (await act(Object.fromEntries(new FormData(event.target)))) ?? {};
+      const { undo, outcome = "done", isUnsaved } = await carryOut(() => act(Object.fromEntries(new FormData(event.target))));
       dialog.current?.close();
-      showToast({ title, text: `${title}: ${outcome}`, undo });
+      showToast({ title, text: `${title}: ${outcome}`, undo, isUnsaved });
     } catch (error) {
       // The question stays open, so that what was written in it is not lost.
       if (dialog.current?.open) setFailure(error);

@@ -12,6 +12,9 @@ const TOKEN = "gossamer-token";
 const PATIENCE = 20_000;
 const SILENCE = 35_000;
 
+/** How many changes the peer has made without a disk or another peer having them. */
+export let unsavedCount = 0;
+
 /** An error answer of the peer, with its sentence. */
 export class Refused extends Error {
   constructor(status, sentence) {
@@ -53,6 +56,7 @@ export async function send(method, path, { body, raw, headers = {}, signal, wait
     signal: signal ? AbortSignal.any([signal, limit]) : limit,
   });
   if (!response.ok) throw new Refused(response.status, await sentenceOf(response));
+  if (response.headers.has("X-Gossamer-Unsaved")) unsavedCount += 1;
   return response;
 }
 

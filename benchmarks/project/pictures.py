@@ -5,7 +5,7 @@
     python -m benchmarks pictures --replay        # only those of the simulator's replay
 
 It starts `gossamer demo --web`, and looks at it in a real browser. It needs the
-package `playwright`, and `chromium` on the PATH (or `playwright install chromium`).
+package `playwright`, and `chromium-headless-shell` on the PATH (or `playwright install chromium`).
 
 `--all` takes each view in light and dark, on a desktop and a phone: with 3 services, with 500
 services and 10,000 instances, and in a partition. FOLDER/index.html shows them side by side, and
@@ -79,7 +79,9 @@ def main() -> None:
     )
     options = parser.parse_args()
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
+        browser = playwright.chromium.launch(
+            executable_path=shutil.which("chromium-headless-shell")
+        )
         if options.all is None:
             take_replay(browser)
             if not options.replay:

@@ -273,6 +273,26 @@ async def test_a_peer_without_seeds_finds_its_former_members_after_a_long_partit
         await until(lambda: alive(first) == alive(second) == 2, 40)
 
 
+@pytest.mark.parametrize("reachable", [2, 3, 4, 5, 6])
+async def test_silent_former_members_do_not_delay_the_join_through_another(
+    reachable: int, autojump_clock: MockClock, tmp_path: Path
+) -> None:
+    """The seed is silent too, and no member looks for a peer that has left."""
+    async with open_town() as town:
+        peers = await town.start_many(6)
+        last = await town.start(7, data_dir=tmp_path)
+        await until(lambda: all(alive(peer) == 7 for peer in [*peers, last]), 10)
+        await last.leave()
+        await trio.sleep(5)
+        silent = [f"10.0.0.{number}" for number in range(1, 7) if number != reachable]
+        town.network.cut(silent, [f"10.0.0.{reachable}", "10.0.0.7"])
+
+        last = await town.start(7, data_dir=tmp_path)
+        last.register("orders", id="a", port=1)
+
+        await until(lambda: ids(peers[reachable - 1], "orders") == ["a"], 3)
+
+
 # Heartbeats at a peer whose disk names a former owner.
 
 _OTHERS = ["10.0.0.1", "10.0.0.2"]

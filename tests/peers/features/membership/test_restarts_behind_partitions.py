@@ -19,6 +19,10 @@ async def _note_gaps(peer: Peer, service: str, gaps: set[tuple[str, str]]) -> No
             gaps.add((peer.name, service))
 
 
+def _has_heard_all(peer: Peer) -> bool:
+    return all(each.rtt is not None for each in peer.members() if each.name != peer.name)
+
+
 async def _stop(peer: Peer, rng: random.Random) -> None:
     if rng.random() < 0.5:
         await peer.leave()
@@ -47,6 +51,8 @@ async def _gaps_at_healing(seed: int, disks: Path) -> set[tuple[str, str]]:
             peers[number].register(f"s{number}", id="first", port=80)
             await until(lambda number=number: all_see(peers.values(), f"s{number}", "first"), 10)
         await trio.sleep(5)
+        # A peer does not miss a member without instances that it has never heard (bounds.md).
+        await until(lambda: all(map(_has_heard_all, peers.values())), 30, interval=0.5)
         for here in numbers[:side]:
             for number in restarting:
                 nursery.start_soon(_note_gaps, peers[here], f"s{number}", gaps)

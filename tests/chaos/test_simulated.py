@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from gossamer.peers.model import DRAIN_KEYS
+from gossamer.peers.state.disk import _journal
 from gossamer.peers.state.kv._recovery import WriteRecovery
 from gossamer.peers.state.registry import Registry
 
@@ -103,6 +104,8 @@ def test_a_peer_that_loses_drains_in_a_power_cut_is_found(capsys, monkeypatch):
             restore(recovery, record, *details)
 
     monkeypatch.setattr(WriteRecovery, "_restore_record", restore_without_drains)
+    # Otherwise the other disks have the drain too, and bring it back.
+    monkeypatch.setattr(_journal, "has_lasting", lambda _operations: False)
     only = ["--only", "outage", "--rounds", "1", "--subjects", "key-3", "host"]
     assert main([*options_of(23011), *only, "--no-shrink"]) == 1
     assert f"host, broken: {KEYS_STAY}" in capsys.readouterr().out

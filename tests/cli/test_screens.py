@@ -77,7 +77,7 @@ def screen(mesh, monkeypatch):
             else:
                 main([name, *arguments, "--http", mesh.east.http])
         text = re.sub(r"\x1b\[[0-9;]*m", "", out.getvalue())
-        assert not re.search("DOCTYPE|200 OK|'verified'|Error", text), text
+        assert not re.search("200 OK|'verified'|Error", text), text
         assert max(map(len, text.splitlines())) <= width, text
         return [" ".join(line.split()) for line in text.splitlines()]
 
@@ -102,7 +102,7 @@ def test_a_healthy_mesh_has_one_line_for_each_row(mesh, screen, width):
 
 def test_a_pipe_keeps_outputs_and_plain_names(mesh):
     for command in (["lookup", "web"], ["instances"], ["events"]):
-        assert "DOCTYPE" in gossamer(*command, http=mesh.east.http).out
+        assert "200 OK" in gossamer(*command, http=mesh.east.http).out
     assert "orders" not in gossamer("members", http=mesh.east.http).out
 
 

@@ -129,17 +129,18 @@ def test_close_waits_for_a_slow_disk(released, caplog, monkeypatch, tmp_path):
 
 
 def test_close_waits_for_the_last_write(released, caplog, monkeypatch, tmp_path):
-    peer, end, ended = start_peer(CONFIG.merge(data_dir=tmp_path)), DiskWriter._end_here, []
+    peer, write, written = start_peer(CONFIG.merge(data_dir=tmp_path)), DiskWriter._write_here, []
 
-    def end_slowly(writer):
+    def write_slowly(*arguments):
         with monkeypatch.context() as patch:
             patch.setattr(_watchdog, "MAX_CLEANUP", -2 * LIMIT)  # the time for closing is over
             time.sleep(3 * STALL)
-        ended.append(end(writer))
+        written.append(write(*arguments))
+        return written[-1]
 
-    monkeypatch.setattr(DiskWriter, "_end_here", end_slowly)
+    monkeypatch.setattr(DiskWriter, "_write_here", write_slowly)
     peer.close()
-    assert ended
+    assert written
     assert "gave up" not in caplog.text
 
 

@@ -103,7 +103,9 @@ app = Flask(__name__)
 peer = start_peer(PeerConfig(bind="127.0.0.1:0", join=["{seed}"]))
 register(app, peer, "acting", port={port})
 atexit.register(peer.drain)
-former = "acting-" + peer.name
+
+def own_id():
+    return peer.lookup("acting", all=True)[0].id
 
 @app.post("/do")
 def do():
@@ -126,7 +128,7 @@ def test_a_worker_acts_on_the_instance_of_its_server(peer: ThreadedPeer, tmp_pat
     with servers_in(tmp_path) as start:
         start("gunicorn", "shop:app", "--bind", f"127.0.0.1:{port}", "--max-requests", "4")
         peer.wait_for("acting", timeout=60)
-        change = "peer.register_or_replace(peer.find('acting', former).change(weight=5))"
+        change = "peer.register_or_replace(peer.find('acting', own_id()).change(weight=5))"
         first, _ = do("peer.wait_for('acting')")
         assert do(change) == [first, [["UP", 5]]]
         assert do("peer.begin_maintenance()") == [first, [["OUT_OF_SERVICE", 5]]]
@@ -134,7 +136,7 @@ def test_a_worker_acts_on_the_instance_of_its_server(peer: ThreadedPeer, tmp_pat
         second, shown = do("")
         assert (second != first, shown) == (True, [["OUT_OF_SERVICE", 5]])
         assert do("peer.end_maintenance()") == [second, [["UP", 5]]]
-        assert do("peer.report('acting', former, 'DOWN')") == [second, [["DOWN", 5]]]
+        assert do("peer.report('acting', own_id(), 'DOWN')") == [second, [["DOWN", 5]]]
         assert do("peer.drain()") == [second, []]
         third, shown = do("peer.joined()")
         assert (third != second, shown) == (True, [])

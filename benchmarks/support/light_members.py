@@ -25,6 +25,7 @@ from dataclasses import replace
 from gossamer.gossip import messages as wire
 from gossamer.gossip.envelope import ChecksumSeal
 from gossamer.gossip.state import (
+    OWN_CAPABILITIES,
     Member,
     MemberTable,
     MemberUpdate,
@@ -44,8 +45,8 @@ REAL = "real"
 LARGE_SERVICE = "service-0"
 """It has an instance at each of the first `LARGE` members; other services have about 100."""
 LARGE = 1000
-# All capabilities that ask for no frames beyond the frozen ones, and the version.
-TAIL = encode([1 | 2 | 8 | 32, 0, 0, None, None, "light"])
+# A peer admits no member that lacks the capabilities of the oldest release.
+TAIL = encode([int(OWN_CAPABILITIES), 0, 0, None, None, "light"])
 COPIES = 3
 MEMBERS_IN_A_PROCESS = 4000
 MESH_ID = 1
@@ -242,6 +243,8 @@ class Host:
                 if len(data := reader.read(length)) < length or not self.view.answers(name):
                     continue
                 items = decode(SEAL.open(data)[1])
+                if items[0] == wire.Packed.KIND:
+                    items = decode(wire.parse_frame(items).unpack())
                 answers = responder.answer(items)
                 while True:
                     with self.lock:

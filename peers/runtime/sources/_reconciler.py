@@ -93,7 +93,7 @@ LOOKED_AT = 64
 CHANGED = 8
 # It stands for the checks of an instance while one of them is refused.
 _UNUSABLE: CheckDefinition = {"name": "unusable", "ttl": "24h"}
-_UNUSABLE_OUTPUT = "its peer cannot use one of its checks: run 'gossamer info' there"
+_UNUSABLE_OUTPUT = "its peer cannot use one of its checks: that peer's log says why"
 
 Subject = tuple[str, str]
 OfferKey = tuple[str, str | None, int]

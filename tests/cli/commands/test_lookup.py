@@ -176,12 +176,9 @@ def test_a_name_in_another_spelling_is_answered_with_the_one_that_was_meant(
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("hint", "said"),
-    [("it was lost and given up", "it was lost and given up;"), ("it knows eu", "it knows eu,")],
+    ("given_up", "said"), [(["apac"], "it was lost and given up;"), ([], "it knows eu,")]
 )
-def test_a_region_that_was_given_up_is_not_taken_for_a_slip(monkeypatch, hint, said):
-    reason = {"code": "region-unknown", "text": f"this peer knows no region apac: {hint}"}
-    regions = {"regions": [{"name": "eu"}]}
-    canned_peer(monkeypatch, {"/v1/regions": regions, "/v1/services": {"reasons": [reason]}})
+def test_a_region_that_was_given_up_is_not_taken_for_a_slip(monkeypatch, given_up, said):
+    canned_peer(monkeypatch, {"/v1/regions": {"regions": [{"name": "eu"}], "given_up": given_up}})
     found = gossamer("lookup", "orders", "--region", "apac")
     assert (found.code, said in " ".join(found.err.split())) == (1, True)

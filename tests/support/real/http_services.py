@@ -26,6 +26,8 @@ class HttpService:
         self.name = name
         self.asked: list[str] = []
         """The methods of the requests, in order."""
+        self.latest: dict[str, Any] = {}
+        """The copy of the latest request."""
         self.status = 200
         self.body: bytes | None = None
         """What it sends in place of the copy."""
@@ -95,6 +97,7 @@ class _Handler(BaseHTTPRequestHandler):
             "body": body.decode(),
         }
         said |= {name: self.headers[name] for name in _ECHOED if name in self.headers}
+        self.service.latest = said
         answer = self.service.body or json.dumps(said).encode()
         path, _, query = self.path.partition("?")
         self.send_response(307 if path == "/go" else self.service.status)

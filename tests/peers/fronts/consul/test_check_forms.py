@@ -185,7 +185,8 @@ async def test_consuls_rules_stay_out_of_records(peer: Peer, autojump_clock: Moc
 @pytest.mark.sockets
 async def test_a_redirect_is_followed_unless_the_client_forbids_it(web: HttpService) -> None:
     url = f"http://127.0.0.1:{web.port}/go?/health/"
-    assert '"path": "/health/"' in await plan_of(http(url)).check.run(HERE)
+    await plan_of(http(url)).check.run(HERE)
+    assert web.latest["path"] == "/health/"
     with pytest.raises(CheckFailed, match="307"):
         await plan_of(http(url, DisableRedirects=True)).check.run(HERE)
 
@@ -200,8 +201,8 @@ async def test_redirects_end(web: HttpService) -> None:
 async def test_another_host_needs_the_scope_operate_and_gets_no_secret(web: HttpService) -> None:
     url = f"http://127.0.0.1:{web.port}/go?http://localhost:{web.port}/"
     check = http(url, Header={"Authorization": ["secret"]})
-    said = await plan_of(check).check.run(HERE)
-    assert ('"host": "localhost' in said, "secret" in said) == (True, False)
+    await plan_of(check).check.run(HERE)
+    assert (web.latest["host"], "secret" in str(web.latest)) == (f"localhost:{web.port}", False)
     with pytest.raises(CheckFailed, match="needs the scope operate"):
         await plan_of(check, may_leave=False).check.run(HERE)
 
@@ -220,9 +221,9 @@ async def test_the_server_name_is_that_of_tls_alone(tmp_path: Path) -> None:
     named = {"TLSServerName": "db.test", "TLSSkipVerify": True}
     with http_services("web", tls=context) as (web,):
         place = f"localhost:{web.port}"
-        said = await plan_of(http(f"https://{place}/", **named)).check.run(HERE)
+        await plan_of(http(f"https://{place}/", **named)).check.run(HERE)
         await plan_of({**TCP, "TCP": place, "TCPUseTLS": True, **named}).check.run(HERE)
-    assert (names, f'"host": "{place}"' in said) == (["db.test"] * 2, True)
+    assert (names, web.latest["host"]) == (["db.test"] * 2, place)
 
 
 @pytest.mark.sockets

@@ -11,7 +11,7 @@ from gossamer.gossip.context import Context
 from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.membership import Membership
 from gossamer.gossip.messages import Members
-from gossamer.gossip.state import MemberUpdate, Status, decode_member_update
+from gossamer.gossip.state import Member, MemberUpdate, Status, decode_member_update
 from gossamer.gossip.util import Malformed, blob, whole
 
 _UPDATE_SIZE = 1400
@@ -46,6 +46,10 @@ class MemberExchange:
         self.sends = True
         """Whether this side sends its members."""
         self._sent = False
+        self._member_limit = context.config.member_limit
+        # The voters in the other side's list, and whether one of them is suspect or dead.
+        self._voters: set[str] = set()
+        self._shows_missing = False
         # The other side's update about itself, which counts only when it has sent its members.
         self._waiting = b""
         self._obituaries: dict[bytes, int] = {}  # with their ages
@@ -97,14 +101,16 @@ class MemberExchange:
             return []
         # Two peers that mostly agree send mostly known updates; a departed owner's age may be new.
         owners = self._store.parts
-        known = {row.encoded for row in self._table if row.status.living or row.name not in owners}
+        known = {x.encoded: x for x in self._table if x.status.living or x.name not in owners}
         received: list[_Listed] = []
         accusations: list[_Listed] = []
         nonvoters: list[MemberUpdate] = []
+        others: list[Member | MemberUpdate] = []
         for index, (row, listed_age) in enumerate(zip(updates, ages, strict=True)):
-            is_known = type(row) is bytes and row in known
+            member = known.get(row) if type(row) is bytes else None
             is_nonvoter = frame.nonvoters >> index & 1
-            if is_known and not is_nonvoter:
+            if member is not None and not is_nonvoter:
+                others.append(member)
                 continue
             try:
                 payload = blob(row, _UPDATE_SIZE)
@@ -115,15 +121,30 @@ class MemberExchange:
                 continue
             if is_nonvoter:
                 nonvoters.append(update)
-            if is_known:
+            else:
+                others.append(update)
+            if member is not None:
                 continue
             is_accusation = update.status in _ACCUSED and update.name in self._table.rows
             (accusations if is_accusation else received).append((update, payload, age))
+        self._note_voters(others)
         steps = [received[at : at + _STEP_MEMBERS] for at in range(0, len(received), _STEP_MEMBERS)]
         # Accusations stay together, since their number decides whether they are believed.
         merges = [partial(self._merge, step, sender, silently) for step in (*steps, accusations)]
         adoption = partial(self._membership.quorum.adopt_nonvoters, nonvoters)
         return [*merges, adoption] if nonvoters else [*merges]
+
+    def _note_voters(self, members: list[Member | MemberUpdate]) -> None:
+        """Tell a joining peer who votes, once any frame of the list has shown a missing voter."""
+        quorum = self._membership.quorum
+        if quorum.has_joined:
+            return
+        voters = {x.name for x in members if x.status is not Status.LEFT}
+        if len(self._voters) < self._member_limit:
+            self._voters |= voters
+        self._shows_missing |= any(x.status in _ACCUSED for x in members)
+        if self._shows_missing:
+            quorum.note_voters(self._voters)
 
     def _merge(self, received: list[_Listed], sender: str, silently: bool, now: float) -> None:
         self._broadcaster.muted = silently

@@ -261,6 +261,26 @@ def test_a_joining_peer_adopts_the_learners_of_its_mesh():
         assert (peer.votes, peer.learners) == (votes, learners)
 
 
+@pytest.mark.parametrize(
+    ("listed", "dead", "votes", "learners"),
+    [
+        ("me a b c d", "bcd", (2, 5), "xy"),
+        ("a b c d", "bcd", (1, 4), "xy"),
+        ("me a b c d x", "bcd", (3, 6), ""),
+        ("a b c d", "b", (5, 6), ""),
+    ],
+)
+def test_a_joining_peer_takes_members_that_no_list_showed_for_learners(
+    listed, dead, votes, learners
+):
+    peer = Voters(has_joined=False)
+    peer.set("xy", ALIVE, tail=_tail(server=7))
+    peer.set(dead, DEAD)
+    peer.quorum.note_voters(listed.split())
+    peer.signals.joined(peer.now)
+    assert (peer.votes, peer.learners) == (votes, learners)
+
+
 def test_a_death_that_was_confirmed_elsewhere_counts_unless_the_member_refuted_it():
     for is_dead_here in (False, True):
         for incarnation, voters in [(0, 5), (1, 4)]:

@@ -114,3 +114,27 @@ async def test_a_killed_web_server_blocks_nobody(peers, is_server_older, autojum
         fleet.kill(kinds.index(True) + 1)
         await trio.sleep(_SETTLED)
         assert await fleet.decides(fleet.hosts, "key")
+
+
+async def start_newcomers_in_a_minority(seed):
+    async with open_server_town(seed) as town:
+        fleet = Fleet(town, Random(seed), disks=None)
+        for _ in range(5):
+            await fleet.add(min(fleet.hosts, default=None))
+        town.network.cut(ips([1, 2, 6, 7, 8]), ips([3, 4, 5]))
+        await trio.sleep(_SETTLED)
+        seeds = [f"{ip}:{fleet.hosts[1][0].address[1]}" for ip in ips([1, 2, 6, 7, 8])]
+
+        async def start(number):
+            fleet.hosts[number] = [await town.start(number, join=seeds)]
+
+        async with trio.open_nursery() as nursery:
+            for number in (6, 7, 8):
+                nursery.start_soon(start, number)
+        await trio.sleep(20)
+        assert [n for n in sorted(fleet.hosts) if await fleet.decides([n], f"key {n}")] == [3, 4, 5]
+
+
+@pytest.mark.parametrize("seed", trial_seeds(50, quick=10))
+def test_newcomers_that_start_at_once_give_a_minority_no_quorum(seed):
+    run_seeded(seed, start_newcomers_in_a_minority, seed)

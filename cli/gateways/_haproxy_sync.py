@@ -12,7 +12,7 @@ from gossamer.cli.common.output import note
 from gossamer.peers.inputs.windows import refuse_on_windows
 from gossamer.peers.model import FilterFields
 
-from ._haproxy import name_of, read_servers, servers_of, steps
+from ._haproxy import free_ids, name_of, read_servers, servers_of, steps
 from ._pools import PoolUncertain, PoolUnknown
 from ._service_watch import ServiceWatch
 
@@ -99,11 +99,12 @@ class HaproxySync:
                 yield f"{each.id} is left out: {each.address} has no known IP address."
         wanted = servers_of(every, up)
         try:
-            present = read_servers(await self._api.ask(f"show servers state {backend}"))
+            table = await self._api.ask(f"show servers state {backend}")
+            present = read_servers(table)
         except ValueError as error:
             yield f"HAProxy does not show the servers of {backend}: {error}"
             return
-        for command in steps(backend, present, wanted, self._parameters):
+        for command in steps(backend, present, wanted, self._parameters, free_ids(table)):
             answer = await self._api.ask(command)
             if command.startswith(("add ", "del ")) and answer.startswith(_DONE):
                 note(f"{answer.rstrip('.')}: {command.split()[2]}")

@@ -2,6 +2,7 @@
 
 import signal
 import socket
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from real.processes import eventually, peers_in
 from gossamer.cli.gateways._haproxy import (
     HaproxyServer,
     answer,
+    free_ids,
     read_question,
     read_servers,
     servers_of,
@@ -81,17 +83,17 @@ def test_a_backend_is_brought_in_line() -> None:
         "fd00::9:8084": HaproxyServer("ready", 2),
         "10.0.0.9:1": HaproxyServer("maint", 1),
     }
-    assert list(steps("web", read_servers(TABLE), wanted, "check inter 1s")) == [
+    assert list(steps("web", read_servers(TABLE), wanted, "check inter 1s", free_ids(TABLE))) == [
         "set server web/10.0.0.1:8081 weight 5",
         "set server web/fd00::7:8082 state ready",
-        "add server web/fd00::9:8084 [fd00::9]:8084 weight 2 check inter 1s",
+        "add server web/fd00::9:8084 [fd00::9]:8084 weight 2 id 5 check inter 1s",
         "enable health web/fd00::9:8084",
         "set server web/fd00::9:8084 state ready",
         "del server web/10.0.0.1:8083",
     ]
     same = {"a:1": HaproxyServer("ready", 1)}
-    assert not list(steps("web", same, same, ""))
-    assert list(steps("web", same, {}, "")) == [
+    assert not list(steps("web", same, same, "", count(1)))
+    assert list(steps("web", same, {}, "", count(1))) == [
         "set server web/a:1 state maint",
         "del server web/a:1",
     ]
@@ -100,15 +102,15 @@ def test_a_backend_is_brought_in_line() -> None:
 def test_agents_are_asked_until_their_server_goes() -> None:
     """HAProxy starts agent checks only on command, and they would end a server's maintenance."""
     parameters = "check agent-check agent-port 7000"
-    assert list(steps("web", {}, {"a:1": HaproxyServer("ready", 3)}, parameters)) == [
-        "add server web/a:1 a:1 weight 3 check agent-check agent-port 7000",
+    assert list(steps("web", {}, {"a:1": HaproxyServer("ready", 3)}, parameters, count(1))) == [
+        "add server web/a:1 a:1 weight 3 id 1 check agent-check agent-port 7000",
         "enable health web/a:1",
         "enable agent web/a:1",
         "set server web/a:1 state ready",
     ]
     slower = {"a:1": HaproxyServer("ready", 1)}
-    assert not list(steps("web", slower, {"a:1": HaproxyServer("ready", 3)}, parameters))
-    assert list(steps("web", slower, {}, parameters)) == [
+    assert not list(steps("web", slower, {"a:1": HaproxyServer("ready", 3)}, parameters, count(1)))
+    assert list(steps("web", slower, {}, parameters, count(1))) == [
         "disable agent web/a:1",
         "set server web/a:1 state maint",
         "del server web/a:1",

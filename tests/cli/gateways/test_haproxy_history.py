@@ -26,6 +26,7 @@ class Server:
     weight: int
     state: str = "maint"
     checks: set = field(default_factory=set)
+    id: int = field(default=0, compare=False)
 
 
 class Haproxy:
@@ -48,14 +49,17 @@ class Haproxy:
         if verb == "show":
             rows = [
                 f"{name} {name.replace(':', ' ')} {STATE_BITS[server.state]} {server.weight}"
+                f" {server.id}"
                 for name, server in self.servers.items()
             ]
-            return "\n".join(["1\n# srv_name srv_addr srv_port srv_admin_state srv_uweight", *rows])
+            columns = "srv_name srv_addr srv_port srv_admin_state srv_uweight srv_id"
+            return "\n".join([f"1\n# {columns}", *rows])
         self.changes += 1
         name = path.removeprefix("web/")
         match verb, *arguments:
-            case "add", _, "weight", weight, *_:
-                self.servers[name] = Server(int(weight))
+            case "add", _, "weight", weight, "id", number, *_:
+                assert all(server.id != int(number) for server in self.servers.values())
+                self.servers[name] = Server(int(weight), id=int(number))
                 return "New server registered."
             case ("del",) if self.has_connections or self.servers[name].state != "maint":
                 return "Server still has connections attached to it, cannot remove it."

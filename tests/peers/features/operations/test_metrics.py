@@ -178,6 +178,13 @@ def test_counters_never_go_down(seed: int) -> None:
     for _ in range(8):
         mesh.run_for(2)
         look()
+    # Only a comparison of digests finds a change whose rumors were all lost.
+    cut = mesh.cut(peers[:1], peers[1:])
+    registries.register(peers[0], "orders", "late")
+    mesh.run_for(1)
+    cut.remove()
+    mesh.run_for(5)
+    look()
     for counter in (
         "probes_failed", "probe_round_trips", "suspicions_begun", "refutations", "roots_equal",
         "roots_different",

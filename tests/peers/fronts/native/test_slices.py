@@ -10,8 +10,9 @@ from vendors.consul import open_client
 from virtual.http_wire import Wire
 from virtual.whole_peers import Town
 
-from gossamer.peers import Peer, Registration
+from gossamer.peers import Peer
 from gossamer.peers.model import ServiceSummary
+from gossamer.peers.runtime.sources.files._reading import FileContent
 
 MANY = 130
 
@@ -105,11 +106,11 @@ async def test_small_files_of_services_are_not_read_in_one_step(
 ) -> None:
     parsed: list[Path] = []
 
-    def parse(path: Path, *_: object) -> tuple[Registration, ...]:
+    def parse(path: Path, *_: object, **__: object) -> FileContent:
         parsed.append(path)
-        return ()
+        return FileContent(())
 
-    monkeypatch.setattr("gossamer.peers.runtime.sources.files._directory._parse", parse)
+    monkeypatch.setattr("gossamer.peers.runtime.sources.files._directory.parse_file", parse)
     for number in range(5):
         (tmp_path / f"{number}.toml").touch()
     async with sampling(lambda: len(parsed)) as seen:

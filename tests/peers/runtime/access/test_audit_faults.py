@@ -13,7 +13,6 @@ import trio
 from virtual.http_wire import serve_lab
 from virtual.whole_peers import open_town
 
-from gossamer import Unavailable
 from gossamer.peers.runtime.peer import http_front
 from gossamer.peers.system.log import audit
 
@@ -170,16 +169,13 @@ def test_text_of_another_program_at_the_end_of_the_file_stays(tmp_path):
     assert (first, json.loads(second)["id"]) == ("notes", 0)
 
 
-async def change_without_response(key, value, expected, **fields):
-    raise Unavailable("the write may have been made", field="cas")
-
-
 @pytest.mark.long
 async def test_changes_with_a_later_or_unknown_effect_have_lines(tmp_path, autojump_clock):
     async with open_town() as town:
-        a, b = await town.start(1), await town.start(2, audit_log=tmp_path / "audit.jsonl")
+        a = await town.start(1)
+        # With the disk it wins the tie, so it asks the decider, which does not respond.
+        b = await town.start(2, audit_log=tmp_path / "audit.jsonl", data_dir=tmp_path / "data")
         await b.joined()
-        b.kv.change_if = change_without_response
         town.network.cut(["10.0.0.1"], ["10.0.0.2"])
         a.kv.put("k1", "1")
         a.kv.put("gossamer/drains/zone/a", '{"drain": null}')

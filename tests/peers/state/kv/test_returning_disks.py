@@ -96,7 +96,6 @@ ALL, ONLY_OWN, CONFLICT = (["copy", "own"], []), (["own"], []), ([], ["own"])
         (3 * DAY, {"born": START - HOUR + 9}, {}, ALL, True),
         (3 * DAY, {}, old_key(HOUR + 9), CONFLICT, False),
         (3 * DAY, {}, old_key(HOUR - 9), ALL, True),
-        (3 * DAY, {"version": "0.1.0"}, old_key(2 * HOUR), ONLY_OWN, False),
         (47 * HOUR, {"born": LONG_AGO}, {}, ONLY_OWN, False),
         (48 * HOUR, {"born": LONG_AGO}, {}, ONLY_OWN, False),
         (46 * HOUR, {"born": LONG_AGO}, {}, ALL, False),
@@ -117,7 +116,7 @@ def test_values_return_unless_the_mesh_ran_on_long_enough_to_forget_their_deleti
     store = StoreBench("")
     store.add("b", **member)
     store.add("current")
-    store.add("gone", status=Status.DEAD, version="0.1.0")
+    store.add("gone", status=Status.DEAD)
     store.receive("b", records)
     restore(store, age).run(59)
     assert ("own" in store.values) == (age <= 2 * DAY or age == inf)

@@ -22,7 +22,9 @@ def commands():
         text = re.sub(r"\\\n", " ", page.read_text())
         for command, rest in _COMMAND.findall(text):
             if "[OPTIONS]" not in rest:
-                yield pytest.param(command, shlex.split(rest, comments=True), id=page.name)
+                words = shlex.split(rest, comments=True)
+                marks = [pytest.mark.extras] if "mdns:" in rest else []
+                yield pytest.param(command, words, id=page.name, marks=marks)
 
 
 @pytest.mark.parametrize(("command", "words"), list(commands()))

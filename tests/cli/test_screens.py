@@ -77,7 +77,7 @@ def screen(mesh, monkeypatch):
             else:
                 main([name, *arguments, "--http", mesh.east.http])
         text = re.sub(r"\x1b\[[0-9;]*m", "", out.getvalue())
-        assert not re.search("200 OK|'verified'|Error", text), text
+        assert not re.search("DOCTYPE|200 OK|'verified'|Error", text), text
         assert max(map(len, text.splitlines())) <= width, text
         return [" ".join(line.split()) for line in text.splitlines()]
 

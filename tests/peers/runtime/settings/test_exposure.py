@@ -12,7 +12,7 @@ FOR_OTHER_HOSTS = [
     {"join": ["127.0.0.1", "seed.example"]},
     {"join": "file:/etc/seeds"},
     {"join": "srv:seeds.example"},
-    {"join": "mdns:shop"},
+    pytest.param({"join": "mdns:shop"}, marks=pytest.mark.extras),
     {"bind": "10.0.0.7:7940"},
     {"bind": "web-1"},
     {"advertise": "10.0.0.7"},

@@ -2,8 +2,8 @@
 Most templates take a workload: a dict of `root` (the chart's context), `values` (its section),
 `component` and `app` (its name).
 
-`helm upgrade --reuse-values` keeps the defaults of the chart that was first installed. So each value
-that an earlier chart lacks has its default here too.
+`helm upgrade --reuse-values` keeps the defaults of the chart that was first installed. So a value
+that is added to values.yaml needs its default here too.
 */}}
 
 {{/* The prefix of all names.  It leaves room for the suffixes that controllers append. */}}

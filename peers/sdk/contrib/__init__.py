@@ -1,1 +1,1 @@
-"""Helpers for other libraries: services run by web frameworks, and HTTP clients that call them."""
+"""The web helpers, which register an application while a web server runs it."""

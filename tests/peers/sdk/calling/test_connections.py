@@ -27,7 +27,7 @@ from real.silent_hosts import open_site
 
 from gossamer.balance import Balancer
 from gossamer.contrib.httpx import async_transport, transport
-from gossamer.peers.sdk.contrib import httpx_connections, httpx_pool, httpx_progress
+from gossamer.peers.sdk.calling import httpx_connections, httpx_pool, httpx_progress
 
 pytestmark = [pytest.mark.sockets, pytest.mark.extras]
 
@@ -39,8 +39,8 @@ CONNECT_ERRORS = (
 )
 IN_TURN = {"zone": None, "policy": "round-robin"}
 POOL_CLOCKS = (
-    "gossamer.peers.sdk.contrib.httpx_connections.monotonic",
-    "gossamer.peers.sdk.contrib.requests.monotonic",
+    "gossamer.peers.sdk.calling.httpx_connections.monotonic",
+    "gossamer.peers.sdk.calling.requests.monotonic",
     "aiohttp.connector.monotonic",
 )
 

@@ -103,7 +103,7 @@ class Requests:
         self._verify = str(options.pop("trusts", "")) or True
         options.pop("own_transport", None)
         patch = stack.enter_context(pytest.MonkeyPatch.context())
-        patch.setattr("gossamer.peers.sdk.contrib.requests._IDLE", options.pop("idle", 5))
+        patch.setattr("gossamer.peers.sdk.calling.requests._IDLE", options.pop("idle", 5))
         make = import_module("gossamer.contrib.requests").session
         self.client = stack.enter_context(make(peer, **options))
 

@@ -25,7 +25,7 @@ from gossamer.client import attach
 from gossamer.contrib.asgi import lifespan
 from gossamer.contrib.grpc import async_channel, channel
 from gossamer.peers.runtime.encryption import write_key_file
-from gossamer.peers.sdk.contrib.grpc_targets import Resolver
+from gossamer.peers.sdk.calling.grpc_targets import Resolver
 from gossamer.testing import make_instance, memory_mesh
 
 pytestmark = [pytest.mark.extras, pytest.mark.sockets]

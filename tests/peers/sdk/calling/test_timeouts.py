@@ -9,7 +9,7 @@ pytest.importorskip("requests")
 
 from urllib3 import Timeout
 
-from gossamer.peers.sdk.contrib import aiohttp, requests
+from gossamer.peers.sdk.calling import aiohttp, requests
 
 pytestmark = pytest.mark.extras
 

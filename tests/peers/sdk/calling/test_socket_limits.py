@@ -6,7 +6,7 @@ from itertools import product
 import pytest
 
 from gossamer import BadInput
-from gossamer.peers.sdk.contrib.silence import SocketLimit, read_silence_limits
+from gossamer.peers.sdk.calling.silence import SocketLimit, read_silence_limits
 
 KEEPALIVE = socket.SOL_SOCKET, socket.SO_KEEPALIVE
 

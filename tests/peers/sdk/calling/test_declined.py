@@ -23,7 +23,7 @@ from urllib3 import Retry
 from gossamer import BadInput
 from gossamer.contrib.aiohttp import connector
 from gossamer.contrib.httpx import async_transport, transport
-from gossamer.peers.sdk.contrib import httpx_pool
+from gossamer.peers.sdk.calling import httpx_pool
 from gossamer.testing import memory_mesh
 
 pytestmark = [pytest.mark.sockets, pytest.mark.extras]

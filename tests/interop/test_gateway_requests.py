@@ -195,25 +195,28 @@ def fault(method, name, expected, **arguments):
     return row(status_and_attempts, expected, method=method, fault=name, **arguments)
 
 
-MAX_AGE = {"Cache-Control": "max-age=60"}
+PUBLIC = {"Cache-Control": "public, max-age=60"}
 FORWARDED = "x-forwarded-for", "scheme"
 TABLE = {
     "no cache headers": private({}),
     "a download": private({"ETag": '"1"', "Last-Modified": "Thu, 01 Jan 2026 00:00:00 GMT"}),
     "max-age=0": private({"ETag": '"1"', "Cache-Control": "public, max-age=0"}),
     "s-maxage=0": private({"Cache-Control": "max-age=60, s-maxage=0"}),
-    "private": private({"Cache-Control": "max-age=60, private"}),
-    "private first": private({"Cache-Control": "private, max-age=60"}),
-    "no-cache": private({"Cache-Control": "no-cache, max-age=60"}),
-    "no-store": private({"Cache-Control": "max-age=60, no-store"}),
+    "private": private({"Cache-Control": "s-maxage=60, private"}),
+    "private first": private({"Cache-Control": "private, s-maxage=60"}),
+    "no-cache": private({"Cache-Control": "no-cache, s-maxage=60"}),
+    "no-store": private({"Cache-Control": "s-maxage=60, no-store"}),
     "Expires alone": private({"Expires": "Fri, 01 Jan 2100 00:00:00 GMT"}),
-    "a session cookie": private(MAX_AGE | {"Set-Cookie": "session=1"}),
-    "Vary by user": private(MAX_AGE | {"Vary": "Accept-Encoding, X-User"}),
-    "Vary by password": private(MAX_AGE | {"Vary": "Authorization"}),
-    "max-age at another host": private(MAX_AGE, second_host="shop.test:81"),
-    "max-age of payments": private(MAX_AGE, service="payments"),
-    "max-age": cached(MAX_AGE),
-    "public max-age": cached({"Cache-Control": "public, max-age=60"}),
+    "a session cookie": private(PUBLIC | {"Set-Cookie": "session=1"}),
+    "Vary by user": private(PUBLIC | {"Vary": "Accept-Encoding, X-User"}),
+    "Vary by password": private(PUBLIC | {"Vary": "Authorization"}),
+    "public at another host": private(PUBLIC, second_host="shop.test:81"),
+    "public of payments": private(PUBLIC, service="payments"),
+    "max-age": private({"Cache-Control": "max-age=60"}),
+    "must-revalidate": private({"Cache-Control": "max-age=60, must-revalidate"}),
+    "public alone": private({"ETag": '"1"', "Cache-Control": "public"}),
+    "public max-age": cached(PUBLIC),
+    "public last": cached({"Cache-Control": "max-age=60,Public"}),
     "s-maxage": cached({"Cache-Control": "s-maxage=60"}),
     "a POST fails": fault("POST", "500", {ALL: (500, 1)}),
     "a payment fails": fault("POST", "500", {ALL: (500, 1)}, service="payments"),

@@ -15,7 +15,7 @@ for bound in $GOSSAMER_HTTP_BIND; do
 done
 export GOSSAMER_HTTP="${GOSSAMER_HTTP:-${own:-127.0.0.1:8761}}"
 
-# The port for probes comes first, because it never has TLS.
+# The port for probes comes first, because it never needs a certificate.
 case $GOSSAMER_PROBES in
     *:*) address=${GOSSAMER_PROBES%%,*} ;;
     *) address=$GOSSAMER_HTTP ;;

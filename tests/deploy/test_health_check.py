@@ -71,7 +71,7 @@ def test_the_check_finds_the_address_that_the_peer_binds(tmp_path):
         assert image.check(http_bind=address) == (0, True)
 
 
-def test_with_tls_the_check_uses_the_probes_or_the_command(tmp_path):
+def test_with_tls_the_check_uses_loopback_the_probes_or_the_command(tmp_path):
     image, probes = Image(tmp_path), free_address()
     certificate = certificate_for("127.0.0.1", tmp_path)
     certificate.chmod(0o600)
@@ -79,6 +79,7 @@ def test_with_tls_the_check_uses_the_probes_or_the_command(tmp_path):
     with peers_in(tmp_path) as peers:
         peer = peers.start("first", f"--probes={probes}", *tls)
         client = {"http": f"https://{peer.http.removeprefix('https://')}", "cacert": certificate}
+        assert image.check(http_bind=peer.http.removeprefix("https://")) == (0, False)
         assert image.check(**client) == (0, True)
         assert image.check(**client, probes=f"{probes},[::1]:1") == (0, False)
         peer.kill()

@@ -6,6 +6,7 @@ Only `gossamer run` does so, if its operator has said nothing about a data direc
 - What steers traffic is exempt, since nobody may be kept from that: the peers' own keys, which hold
   drains, rules and Nacos' edits, and the registrations of other registries' clients.
 - Once the mesh has had such data or a disk, a refusal would save nothing, so there is none.
+  That outlasts the data: a script may delete all of it, in order to write it again.
 """
 
 from collections.abc import Iterable, Mapping
@@ -29,6 +30,21 @@ class FirstData:
         self._gossip = gossip
         self._state = state
         self._needs_disk = needs_disk
+        if needs_disk:
+            self._key_changes = state.kv.start().subscribe("", self._note_key)
+
+    def _note_key(self, key: str) -> None:
+        if key.startswith(_STEERING_KEYS):
+            return
+        value = self._state.kv.start().get(key)
+        if value is not None and value.expires_at is None and value.instance is None:
+            self._needs_disk = False
+            self._key_changes.close()
+
+    def note_deregistered(self, instance: Instance) -> None:
+        """Note an instance that has ended here; following all changes would slow registrations."""
+        if _is_stored(instance):
+            self._needs_disk = False
 
     def check_keys(self, keys: Iterable[str], fields: Mapping[str, object]) -> None:
         """Check a write of values with these arguments."""
@@ -47,17 +63,9 @@ class FirstData:
         if not (self._needs_disk and self._state.registry.readiness.joined):
             return
         has_disk = any(member_has_disk(each) for each in self._gossip.members.values())
-        if not (has_disk or self._has_keys() or self._has_instances()):
+        if not (has_disk or self._has_instances()):
             raise Conflict(_REFUSAL, field="data_dir")
         self._needs_disk = False
-
-    def _has_keys(self) -> bool:
-        return any(
-            each.expires_at is None
-            and each.instance is None
-            and not each.key.startswith(_STEERING_KEYS)
-            for each in self._state.kv.start().items("")
-        )
 
     def _has_instances(self) -> bool:
         registry = self._state.registry

@@ -93,6 +93,9 @@ async def test_what_steers_traffic_or_expires_passes_and_is_no_first_key(autojum
         edit = "native", "PUT", f"/v1/services/cache/instances/{cache.id}", cache.to_json()
         edit[3]["weight"] = 5
         assert (await ask(ports, edit)).status == 200
+        ports.peer.deregister("cache", cache.id)
+        ports.peer.deregister("orders", "a")
+        ports.peer.kv.delete("session")
         for request in STORED.values():
             assert (await ask(ports, request)).status == 409, request
 
@@ -108,6 +111,33 @@ async def test_a_mesh_with_stored_data_accepts_more(has_key, autojump_clock):
         ports = await start()
         await ports.peer.joined()
         assert (await ask(ports, STORED["key"])).status == 201
+
+
+@pytest.mark.parametrize("deleter", ["this peer", "another peer"])
+@pytest.mark.parametrize("written", ["before the join", "after the join"])
+async def test_a_script_can_delete_all_keys_and_write_others(written, deleter, autojump_clock):
+    async with running() as (town, start):
+        other = await town.start(2, join=())
+        if written == "before the join":
+            other.kv.put("earlier", "1")
+        ports = await start()
+        await ports.peer.joined()
+        if written == "after the join":
+            other.kv.put("earlier", "1")
+        await until(ports.peer.kv.keys, 5)
+        (ports.peer if deleter == "this peer" else other).kv.delete("earlier")
+        await until(lambda: not ports.peer.kv.keys(), 5)
+        assert (await ask(ports, STORED["key"])).status == 201
+
+
+async def test_a_script_can_replace_the_only_permanent_instance(autojump_clock):
+    async with running() as (town, start):
+        (await town.start(2, join=())).register("db", id="a", **PERMANENT)
+        ports = await start()
+        await ports.peer.joined()
+        assert (await ask(ports, ("native", "DELETE", "/v1/services/db/instances/a"))).status < 300
+        assert not ports.peer.lookup("db", all=True)
+        assert (await ask(ports, STORED["permanent"])).status == 201
 
 
 async def test_a_disk_counts_while_its_peer_is_down(autojump_clock, tmp_path):

@@ -162,10 +162,10 @@ print(*sorted({*sys.argv[2:]} & set(sys.modules)))
 @pytest.mark.processes
 @pytest.mark.parametrize("front", ["http", "none"])
 def test_a_peer_imports_only_what_it_uses(front: str) -> None:
-    """Each of these costs every peer processor time and memory."""
+    """Integrations, libraries, and packages that take over a few milliseconds to import."""
     packages = (
-        "balancing", "fronts", "runtime.access", "runtime.encryption", "runtime.health",
-        "runtime.sources", "runtime.storage", "state.disk", "system.http",
+        "balancing", "fronts", "runtime.access", "runtime.encryption", "runtime.sources",
+        "runtime.storage", "state.disk", "system.http",
     )  # fmt: skip
     assert all((ROOT / "peers" / each.replace(".", "/")).is_dir() for each in packages)
     spared = [f"gossamer.peers.{each}" for each in packages]
@@ -205,11 +205,8 @@ def test_an_import_keeps_the_settings_of_the_garbage_collector(setting: str) -> 
 
 @pytest.mark.processes
 def test_http_imports_only_what_it_uses() -> None:
-    """The mounts of HTTP share packages with fronts that run grpcio, which needs asyncio.
-
-    Health checks wait until an instance has one.
-    """
-    spared = {"asyncio", "email", "gossamer.peers.runtime.health", "gossamer.peers.system.grpc"}
+    """The mounts of HTTP share packages with fronts that run grpcio, which needs asyncio."""
+    spared = {"asyncio", "email", "gossamer.peers.system.grpc"}
     fronts = "native", "kv", "eureka.server", "prometheus", "dashboard", "xds"
     code = "import sys, gossamer.peers.runtime.access\n"
     code += "".join(f"import gossamer.peers.fronts.{front}\n" for front in fronts)

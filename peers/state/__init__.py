@@ -5,7 +5,7 @@ registry   instances and lookups; the last-writer-wins rule is in _conflict_reso
 kv         the key-value store; its last-writer-wins rule is in _last_writer_wins.py
 history    the log of events
 disk       what a peer writes to its disk, and restores from it
-lazy       starts keys, regions and broadcasts when they are needed
+lazy       starts the directory of regions when it is needed
 assembly   connects all of these to a core
 
 All of them report changes through `subscribers`.

@@ -17,11 +17,11 @@ from gossamer.peers.model import (
     Unavailable,
     check_grace,
 )
+from gossamer.peers.runtime.health import CheckScheduler
 from gossamer.peers.state.assembly import PeerState
 from gossamer.peers.state.registry import Registry
 from gossamer.peers.system.log import logger
 
-from ._lazy_checks import LazyChecks
 from ._lifecycle import Lifecycle
 
 # In seconds. A member that dies sends no datagram that would end the wait.
@@ -133,7 +133,7 @@ class Drains:
     """Takes instances out of service, and ends them later, at the latest when the peer leaves."""
 
     def __init__(
-        self, gossip: Gossip, registry: Registry, life: Lifecycle, checks: LazyChecks
+        self, gossip: Gossip, registry: Registry, life: Lifecycle, checks: CheckScheduler
     ) -> None:
         self._gossip = gossip
         self._registry = registry

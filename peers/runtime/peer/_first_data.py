@@ -31,12 +31,12 @@ class FirstData:
         self._state = state
         self._needs_disk = needs_disk
         if needs_disk:
-            self._key_changes = state.kv.start().subscribe("", self._note_key)
+            self._key_changes = state.kv.subscribe("", self._note_key)
 
     def _note_key(self, key: str) -> None:
         if key.startswith(_STEERING_KEYS):
             return
-        value = self._state.kv.start().get(key)
+        value = self._state.kv.get(key)
         if value is not None and value.expires_at is None and value.instance is None:
             self._needs_disk = False
             self._key_changes.close()

@@ -3,15 +3,15 @@
 import trio
 
 from gossamer.peers.model import GossamerError
+from gossamer.peers.runtime.health import CheckScheduler
 from gossamer.peers.state.registry import Registry
 from gossamer.peers.system.log import logger
 
-from ._lazy_checks import LazyChecks
 from ._lifecycle import Lifecycle
 
 
 async def rename_shared_ids(
-    peer: str, registry: Registry, life: Lifecycle, checks: LazyChecks
+    peer: str, registry: Registry, life: Lifecycle, checks: CheckScheduler
 ) -> None:
     """Rename the instances that the registry finds, until cancelled."""
 
@@ -25,8 +25,7 @@ async def rename_shared_ids(
             logger.warning("%s, and this one cannot be renamed: %s", conflict, error, extra=extra)
             return
         if instance is not None:
-            if checks.started is not None:
-                checks.started.rename(former_id, instance)
+            checks.rename(former_id, instance)
             logger.info("%s, so this one is now %s", conflict, instance.id, extra=extra)
 
     shared_ids = registry.shared_ids

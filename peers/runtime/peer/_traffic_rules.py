@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import lru_cache
-from typing import TYPE_CHECKING
 
 from gossamer.peers.model import (
     FAILOVER_KEYS,
@@ -14,10 +13,8 @@ from gossamer.peers.model import (
     default_for,
     ruled_service,
 )
+from gossamer.peers.state.kv import KeyValueStore
 from gossamer.peers.system.log import logger
-
-if TYPE_CHECKING:
-    from gossamer.peers.state.kv import KeyValueStore
 
 
 @lru_cache(maxsize=1024)  # balancers ask before each call
@@ -31,10 +28,13 @@ class TrafficRules(dict[str, Traffic]):
     A service whose rules were undone has an entry without rules.
     """
 
-    def __init__(self, peer: str) -> None:
+    def __init__(self, peer: str, store: KeyValueStore) -> None:
+        """The store must have no keys yet."""
         super().__init__()
-        self._peer = peer
+        self._peer, self._store = peer, store
         self._with_failover_key: set[str] = set()
+        for prefix in RULE_KEYS:
+            store.subscribe(prefix, self._on_change)
 
     def effective(self, service: str) -> Traffic | None:
         """Return the rules of a service, with the default failover rule unless it has its own."""
@@ -43,27 +43,22 @@ class TrafficRules(dict[str, Traffic]):
             return own
         return _with_failover(own, default.failover)
 
-    def follow(self, store: KeyValueStore) -> None:
-        """Follow a store from its first key on."""
-
-        def read(key: str) -> None:
-            service, found = ruled_service(key), store.get(key)
-            if store.get(FAILOVER_KEYS + service) is None:
-                self._with_failover_key.discard(service)
-            else:
-                self._with_failover_key.add(service)
-            if all(store.get(each + service) is None for each in RULE_KEYS):
-                self.pop(service, None)
-                return
-            rules = Traffic() if found is None else self._read(key, found.value)
-            before = self.get(service) or Traffic()
-            if key.startswith(FAILOVER_KEYS):
-                self[service] = replace(before, failover=rules.failover)
-            else:
-                self[service] = replace(rules, failover=before.failover)
-
-        for prefix in RULE_KEYS:
-            store.subscribe(prefix, read)
+    def _on_change(self, key: str) -> None:
+        store = self._store
+        service, found = ruled_service(key), store.get(key)
+        if store.get(FAILOVER_KEYS + service) is None:
+            self._with_failover_key.discard(service)
+        else:
+            self._with_failover_key.add(service)
+        if all(store.get(each + service) is None for each in RULE_KEYS):
+            self.pop(service, None)
+            return
+        rules = Traffic() if found is None else self._read(key, found.value)
+        before = self.get(service) or Traffic()
+        if key.startswith(FAILOVER_KEYS):
+            self[service] = replace(before, failover=rules.failover)
+        else:
+            self[service] = replace(rules, failover=before.failover)
 
     def _read(self, key: str, value: bytes) -> Traffic:
         try:

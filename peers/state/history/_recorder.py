@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import islice
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from gossamer.gossip import (
     BoundedMap,
@@ -58,6 +58,7 @@ from gossamer.peers.model import (
     join_reasons,
     shorten,
 )
+from gossamer.peers.state.kv import KeyValueStore
 from gossamer.peers.state.records import Replication
 from gossamer.peers.state.registry import (
     Contested,
@@ -68,10 +69,6 @@ from gossamer.peers.state.registry import (
 )
 
 from ._event_log import EventLog, Postponed
-
-if TYPE_CHECKING:
-    from gossamer.peers.state.kv import KeyValueStore
-
 
 # Events of instances.
 
@@ -394,13 +391,14 @@ class HistoryRecorder:
         *,
         mesh: Replication,
         registry: Registry,
+        kv: KeyValueStore,
         describe: Callable[[Event], EventLine | None],
     ) -> None:
         """`describe` returns the log line for an event."""
         self._log = log
         self._mesh = mesh
         self._registry = registry
-        self._kv: KeyValueStore | None = None
+        self._kv = kv
         self._describe = describe
         self._reasons: dict[str, Reason] = {}
         self._written_at = BoundedMap[tuple[str, str | None], float](_REMEMBERED)
@@ -412,10 +410,6 @@ class HistoryRecorder:
         registry.follow(self._instances.extend)
         registry.maintenances.notify = self._note_maintenance
         registry.lost_services.on_accepted = self._note_accepted_loss
-
-    def follow_keys(self, kv: "KeyValueStore") -> None:
-        """Write the changes of the key-value store too, from its start on."""
-        self._kv = kv
         kv.subscribe("", self._note_key)
         kv.follow_conflicts(self._note_conflict)
 
@@ -470,7 +464,7 @@ class HistoryRecorder:
     def _drain_changes(self, at: float) -> Iterator[dict[str, Any]]:
         """Remove the other pending changes, and yield the fields of their events."""
         keys, self._keys = self._keys, {}
-        states = [] if self._kv is None else [self._kv.state(key) for key in keys]
+        states = [self._kv.state(key) for key in keys]
         ruled = {each.key for each in states if self._follow_rules(each)}
         found = [each for each in states if 0 < each.written_at < at - _FRESH]
         if len(found) > _FOUND_MOST:

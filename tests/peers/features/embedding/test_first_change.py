@@ -85,6 +85,15 @@ async def change_embedded(work, a, b) -> None:
     await until(lambda: b.kv.get("one"))
     a.kv.delete("one")
     await until(lambda: not b.kv.get("one"))
+    work.step = "compare-and-set"
+    await a.kv.put("decided", "1", cas=0)
+    work.step = "broadcast"
+    a.broadcast("news")
+    await until(b.kept_broadcasts)
+    work.step = "check"
+    a.register("checked", id="one", port=80, checks=[{"name": "alive", "ttl": 60}])
+    a.report_check("checked", "one", "alive", "passing")
+    await until(lambda: b.lookup("checked"))
 
 
 async def change_over_http(work, b, client, watcher) -> None:

@@ -5,7 +5,7 @@ from campaigns.captured import decoded
 from virtual.instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.gossip import encode
-from gossamer.peers.state.records import RecordRefused
+from gossamer.peers.state.records import BROADCASTS, INSTANCES, KEY_VALUES, RecordRefused
 from gossamer.peers.state.registry.entries._remote_op_format import (
     RemoteOp,
     RemoteOpKind,
@@ -170,15 +170,21 @@ def test_a_room_adds_its_family_to_the_table() -> None:
     Its refusals are counted.
     """
     words = Words()
-    mesh = InstantMesh("a", "b", families={"w": words})
+    mesh = InstantMesh("a", "b", families={"word": words})
     for value in (b"one", b"", b"two"):
-        mesh["a"].gossip.publish("w\nx", value, mesh.now)
+        mesh["a"].gossip.publish("word\nx", value, mesh.now)
         mesh.spread()
-    mesh["a"].gossip.withdraw("w\nx", mesh.now)
+    mesh["a"].gossip.withdraw("word\nx", mesh.now)
     mesh.spread()
     # Both peers share the same object here.
-    expected = [("a", "w\nx", value) for value in (b"one", b"", b"two", None)]
+    expected = [("a", "word\nx", value) for value in (b"one", b"", b"two", None)]
     assert sorted(words.told, key=repr) == sorted(expected * 2, key=repr)
     for peer in mesh.peers.values():
         statistics = peer.registry.statistics()
         assert (statistics["refused_records"], statistics["unknown_records"]) == (1, 0)
+
+
+@pytest.mark.parametrize("taken", [INSTANCES, *KEY_VALUES, BROADCASTS])
+def test_a_family_has_one_reader(taken: str) -> None:
+    with pytest.raises(ValueError, match=f"the family '{taken}' has a reader"):
+        InstantMesh("a", families={taken: Words()})

@@ -1,4 +1,4 @@
-"""The statistics of health checks, which a peer shows without loading the code of checks."""
+"""The statistics of health checks."""
 
 from gossamer.gossip import Kind, Statistic, family, gauge
 

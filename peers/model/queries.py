@@ -1,4 +1,4 @@
-"""Queries to members, and their results; loaded on first use."""
+"""Queries to members, and their results."""
 
 from base64 import b64decode, b64encode
 from collections.abc import Mapping

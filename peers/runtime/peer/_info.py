@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Literal
 
+from gossamer import __version__
 from gossamer.gossip import (
     Address,
     Gossip,
@@ -60,8 +61,6 @@ def each_member(
     The members in `kept`, which only this peer's disk has, are shown as suspect.
     The membership may change during the iteration.
     """
-    from gossamer import __version__
-
     wall = gossip.clock.wall
     blocked, ways = gossip.blocked_paths, gossip.one_way_paths
     own = MemberInfo(
@@ -224,8 +223,6 @@ def report(
     regions: "tuple[RegionInfo, ...]",
 ) -> PeerInfo:
     """Return the report."""
-    from gossamer import __version__
-
     by_status = Counter(member.status for member in gossip.members.values())
     by_status[Status.ALIVE] += 1
     uncertain_ms = gossip.clock.order_uncertain_until(now)
@@ -293,8 +290,6 @@ def _conflict(gossip: Gossip) -> NameRival | None:
 
 def identity(config: PeerConfig, name: str) -> Metric:
     """Return a metric whose labels identify the peer."""
-    from gossamer import __version__
-
     labels = {"name": name, "cluster": config.cluster, "zone": config.zone or ""}
     return Metric(replace(PEER, labels=(*labels.items(), ("version", __version__))), 1)
 

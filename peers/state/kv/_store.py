@@ -5,7 +5,6 @@ Any thread may read; everything else belongs to the thread that drives the core.
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING
 
 from gossamer.gossip import (
     STRICT,
@@ -37,10 +36,7 @@ from ._record_format import (
 )
 from ._replica import KeyReplica
 from ._statistics import store_metrics
-
-if TYPE_CHECKING:
-    from .backups import KeyMerger
-
+from .backups import KeyMerger
 
 # In milliseconds. Peers drop deletions and expired values at different times, but not this early.
 _ENDED_MS = 60_000
@@ -251,10 +247,8 @@ class KeyValueStore:
             deletion = self._writer.unpublished(Draft("", None, DEFAULT_TYPE, None), by, now)
             self._noops.note(prefix, deletion, now, is_prefix=True)
 
-    def merger(self) -> "KeyMerger":
+    def merger(self) -> KeyMerger:
         """Return the object that merges the keys of backups into this store."""
-        from .backups import KeyMerger
-
         return KeyMerger(self._mesh.clock, self._keyspace, self._writer, self._noops)
 
     def _spelled(self, wanted: Draft) -> Draft:

@@ -68,7 +68,7 @@ async def test_each_member_has_the_release_of_its_present_process(
         for version, release in (("0.1.0", None), ("0.10.1", "0.10.1")):
             second.abort()
             await until(lambda: shown(first, "p2").status == "dead", 30)
-            monkeypatch.setattr("gossamer.__version__", version)
+            monkeypatch.setattr("gossamer.peers.runtime.peer._build.__version__", version)
             second = await town.start(2)
             await until(lambda: shown(first, "p2").status == "alive", 30)
             assert shown(first, "p2").to_json()["release"] == release

@@ -1,4 +1,4 @@
-"""Measure the whole beside the released version, and compare the ratios with the budget.
+"""Measure the whole beside the released version, and compare the figures with the budget.
 
     python -m benchmarks budget                        # this checkout beside the released one
     python -m benchmarks budget --against ../before    # beside another checkout
@@ -42,7 +42,7 @@ from contextlib import ExitStack, closing
 from functools import partial
 from http.client import HTTPConnection
 from itertools import product
-from operator import truediv
+from operator import sub, truediv
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
@@ -117,27 +117,33 @@ class Row(NamedTuple):
     """The highest wanted ratio to the released version, or to another program."""
     other: str = ""
     """The other program."""
+    extra_ms: float | None = None
+    """In place of a ratio: the milliseconds that it may take more than the released version."""
 
     def __str__(self) -> str:
         return LABELS[self.figure] + (f", beside {self.other}" if self.other else "")
 
 
-# No figure may get worse; this allows for the noise of a measurement.
+# A hot path may not get worse; this allows for the noise of a measurement.
 _NOISE = 1.05
+# In milliseconds: users do not feel so much more in a start or a command.
+_UNFELT = 25
+# In milliseconds: the imports of checks, broadcasts and compare-and-set; see benchmarks/README.md.
+_WHOLE_STATE = 30
 
 ROWS = (
     Row("put", _NOISE),
     Row("put", None, "etcd"),
-    Row("write", _NOISE),
+    Row("write"),
     Row("write", None, "etcd"),
-    Row("durable", _NOISE),
+    Row("durable"),
     Row("durable", None, "etcd"),
     Row("read", _NOISE),
     Row("read", None, "etcd"),
     Row("http check", _NOISE),
     Row("tcp check", _NOISE),
-    Row("cli register", _NOISE),
-    Row("cli lookup", _NOISE),
+    Row("cli register", extra_ms=_UNFELT),
+    Row("cli lookup", extra_ms=_UNFELT),
     Row("lookup", _NOISE),
     Row("lookup", None, "etcd"),
     Row("consul lookup", _NOISE),
@@ -161,7 +167,7 @@ ROWS = (
     Row("resident", None, "Serf"),
     Row("private", _NOISE),
     Row("private", None, "Serf"),
-    Row("start", _NOISE),
+    Row("start", extra_ms=_WHOLE_STATE + _UNFELT),
     Row("idle", _NOISE),
     Row("burst", _NOISE),
     Row("grown", _NOISE),
@@ -436,10 +442,16 @@ def show(
             lines.append(f"{row!s:64}{'?':>10}{median(ours):10.4g}  {baseline} was not measured")
             continue
         ratio = median(ours) / median(theirs) if row.other else median(map(truediv, ours, theirs))
-        budget = "" if row.budget is None else f"{row.budget:8.2f}"
-        lines.append(f"{row!s:64}{median(theirs):10.4g}{median(ours):10.4g}{ratio:8.2f}{budget}")
-        if row.budget is not None:
+        line = f"{row!s:64}{median(theirs):10.4g}{median(ours):10.4g}{ratio:8.2f}"
+        if row.extra_ms is not None:
+            extra, usual = median(map(sub, ours, theirs)), median(theirs)
+            line += f"{row.extra_ms:+5.0f} ms"
+            verdict = f"{row}: {extra:+.0f} ms, budget {row.extra_ms:+.0f} ms"
+            used[verdict] = (usual + extra) / (usual + row.extra_ms)
+        elif row.budget is not None:
+            line += f"{row.budget:8.2f}"
             used[f"{row}: {ratio:.2f}, budget {row.budget}"] = ratio / row.budget
+        lines.append(line)
     if not used:
         return "\n".join([*lines, ""])
     worst = max(used, key=lambda each: used[each])

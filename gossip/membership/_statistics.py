@@ -32,6 +32,10 @@ MEMBERS = (
     ),
 )
 
+LIFELINES = gauge(
+    "lifelines", "streams", "Idle streams to and from members, whose end starts a probe."
+)
+
 ROUND_TRIPS = Statistic(
     "probe_round_trips",
     "gossamer_probe_round_trip_seconds",

@@ -89,6 +89,8 @@ class GossipConfig:
     """Test paths over UDP, TCP and with large packets."""
     evidence: bool = True
     """Declare a member dead at once if its host reports that the process is gone."""
+    lifelines: bool = True
+    """Hold an idle TCP stream to a member, and probe it at once when the stream ends."""
     tell_suspects: bool = True
     """Whether pings and acks to a suspect include the suspicion (Lifeguard's buddy system)."""
     witnesses: bool = True

@@ -261,14 +261,23 @@ PROTOCOL: tuple[Statistic, ...] = (
     ),
     *family(
         "gossamer_exchanges_total", Kind.COUNTER, "exchanges",
-        "Syncs that this peer started, by purpose; repair means anti-entropy.",
+        "Syncs and lifelines that this peer started, by purpose; repair means anti-entropy.",
         "purpose",
         {
             "exchanges_join": "join",
             "exchanges_heal": "heal",
             "exchanges_repair": "repair",
             "exchanges_fetch": "fetch",
+            "exchanges_lifeline": "lifeline",
         },
+    ),
+    counter(
+        "lifelines_broken", "streams",
+        "Lifelines that ended early, because the member stopped or the network reset them.",
+    ),
+    counter(
+        "lifelines_declined", "streams",
+        "Lifelines for which this peer had no place; their members try another peer.",
     ),
     *family(
         "gossamer_root_comparisons_total", Kind.COUNTER, "comparisons",

@@ -38,6 +38,7 @@ _MEMBERLIST: dict[str, Any] = {
     "stop_guard": False,
     "isolation_limit": 0.0,
     "path_tests": False,
+    "lifelines": False,
     "eager": False,
     # memberlist compares whole states every 30 s, and with 128 members every 90 s.
     "settle": 90.0,

@@ -73,7 +73,10 @@ def test_an_idle_pair_says_little() -> None:
     link.run(60)
     assert 200 <= len(link.datagrams) <= 280
     # One of the two peers tests the path once a minute.
-    assert [purpose for purpose, _ in link.streams] == ["probe"]
+    purposes = [purpose for purpose, _ in link.streams]
+    assert [purpose for purpose in purposes if purpose != "lifeline"] == ["probe"]
+    # This link closes each stream when it falls silent, so lifelines come ever more rarely.
+    assert purposes.count("lifeline") <= 6
 
 
 def test_a_large_record_arrives_by_stream() -> None:

@@ -93,6 +93,7 @@ class PauseSwitch:
 # whose last stream was silent get no place.
 #
 # Each host gets at most as many places as are free; unknown hosts of one /64 count as one.
+# An established lifeline gives its place back, since the core has a limit for those.
 
 # The hosts for which this peer remembers whether their last stream was valid.
 HOSTS_LIMIT = 1024
@@ -158,7 +159,8 @@ class InboundStreams:
     def end(self, exchange: Exchange) -> bool:
         """Free the place of a stream that has ended; return False if it sent no valid frame."""
         self._update()
-        self._places.release(self._accounts.pop(exchange))
+        if exchange in self._accounts:
+            self._places.release(self._accounts.pop(exchange))
         account = self._silent.pop(exchange, None)
         if account is not None:
             self._strangers.release(account)
@@ -170,7 +172,10 @@ class InboundStreams:
         return not was_silent
 
     def _update(self) -> None:
-        """Free the places for unknown hosts whose streams have sent a valid frame."""
+        """Free the places of lifelines, and those for unknown hosts whose frames were valid."""
+        for exchange in [each for each in self._accounts if each.purpose == "lifeline"]:
+            if exchange.has_spoken:
+                self._places.release(self._accounts.pop(exchange))
         for exchange in [each for each in self._silent if each.has_spoken]:
             self._strangers.release(self._silent.pop(exchange))
             self._was_valid.keep(exchange.address[0], True)
@@ -183,8 +188,9 @@ class InboundStreams:
         return host in self._members
 
 
-# Outbound streams at the same time. The core opens a handful; more than this is a bug in the core.
-CALL_LIMIT = 32
+# Outbound streams at the same time. The core opens a handful besides its two lifelines; more than
+# this is a bug in the core.
+CALL_LIMIT = 32 + 2
 # Inbound streams at the same time; each exchange has a deadline. Probes over streams must find a
 # free place even while the core's three exchanges are in use.
 INBOUND_LIMIT = 64

@@ -495,10 +495,13 @@ def test_a_refused_ping_skips_the_timeout_once(sign, state):
         else:
             assert peer.prober.on_not_me(probe.sequence, "x", probe.address, EPOCH, peer.now)
     counts = len(peer.requests(probe)), len(peer.streams(probe)), peer.counts("probes_")
-    assert counts == ((3, 1, {"unreachable": 1}) if state == "waiting" else (0, 0, {}))
+    # A port that closes after the answer is news, and gets a probe of its own.
+    is_news = (sign, state) == ("closed port", "answered")
+    otherwise = (0, 1, {"unreachable": 1}) if is_news else (0, 0, {})
+    assert counts == ((3, 1, {"unreachable": 1}) if state == "waiting" else otherwise)
     assert (peer.context.answers.share < 1) == (state == "waiting")
     peer.run(0.6)
-    assert len(peer.streams(probe)) == (state != "answered")
+    assert len(peer.streams(probe)) == (state != "answered" or is_news)
 
 
 def test_a_refusal_leads_to_probes_of_other_members():

@@ -22,6 +22,7 @@ from gossamer.gossip.messages import (
     Open,
     Order,
     PartEntries,
+    PingFlags,
     Progress,
     Question,
     Resume,
@@ -71,6 +72,7 @@ TAKEN = {
     | {Resume.KIND}
     | REFUSALS,
     ExchangeState.SERVING: WHAT_DIFFERS,
+    ExchangeState.HOLDING: {Another.KIND, StreamProbe.KIND},
 }
 
 
@@ -91,6 +93,13 @@ def _accepted(bench: Bench) -> SyncExchange:
     return exchange
 
 
+def _holding(bench: Bench) -> SyncExchange:
+    exchange = _accepted(bench)
+    probe = StreamProbe(0, "me", "other", PingFlags.HOLD)
+    exchange.receive(SEAL.seal(encode(probe.items()), EPOCH), NOW)
+    return exchange
+
+
 def _crowd(bench: Bench) -> None:
     """Give a core so many parts that it sends fingerprints instead of heads."""
     for number in range(300):
@@ -105,6 +114,7 @@ PATHS: dict[ExchangeState, tuple[Callable[[Bench], SyncExchange], list[int], boo
     ExchangeState.ACCEPTED: (_accepted, [], False),
     ExchangeState.GREETED: (_accepted, [Open.KIND], False),
     ExchangeState.SERVING: (_accepted, [Open.KIND, Ask.KIND], False),
+    ExchangeState.HOLDING: (_holding, [], False),
 }
 
 

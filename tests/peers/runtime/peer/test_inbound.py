@@ -166,3 +166,18 @@ def test_what_is_remembered_of_hosts_is_bounded() -> None:
         assert inbound.accept(host(5000 + number), 0.0) is not None
     assert inbound.accept(host(1), 0.0) is None
     assert inbound.accept(host(0), 0.0) is not None
+
+
+def test_established_lifelines_take_no_places() -> None:
+    """A host keeps its whole share for syncs and questions, even if there are few places."""
+    inbound, sender = InboundStreams(Core("192.0.2.1"), 4), ("192.0.2.1", 1)
+    lifelines = []
+    for _ in range(3):
+        lifelines.append(inbound.accept(sender, 0.0))
+        lifelines[-1].purpose, lifelines[-1].has_spoken = "lifeline", True
+    opening, sync = inbound.accept(sender, 0.0), inbound.accept(sender, 0.0)
+    opening.purpose = "lifeline"
+    assert sync is not None
+    assert inbound.accept(sender, 0.0) is None
+    assert all(map(inbound.end, lifelines))
+    assert len(inbound) == 2

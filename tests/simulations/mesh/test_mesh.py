@@ -214,7 +214,7 @@ def test_a_core_that_wants_ticks_without_end_is_caught(mesh: Mesh) -> None:
 
 @pytest.mark.parametrize("count", [1, 2, 40])
 def test_a_settled_mesh_knows_itself_from_the_start(count: int) -> None:
-    """Settled peers list one another, agree, and send only probes."""
+    """Settled peers list one another, agree, and send only probes and lifelines."""
     mesh = Mesh(3)
     peers = mesh.settle(count, zone_of=lambda number: f"z{number % 2}")
     assert mesh.complete()
@@ -225,7 +225,8 @@ def test_a_settled_mesh_knows_itself_from_the_start(count: int) -> None:
     )
     mesh.run_for(0.9)
     assert all(peer.gossip.statistics()["exchanges_join"] == 0 for peer in peers)
-    assert mesh.fabric.sent <= 2 * count
+    assert mesh.fabric.datagrams <= 2 * count
+    assert mesh.fabric.sent <= (2 + 6) * count  # a lifeline opens with six packets
     assert not mesh.events()
 
 

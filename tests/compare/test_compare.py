@@ -154,3 +154,9 @@ def test_single_worlds_and_whole_families_are_judged_apart():
     world, table = compare_worlds(Planted(lambda *_: 5, after), range(30))
     assert world.startswith("World 0 (peak) is worse for calls by list: 5 -> 50 % fail")
     assert [row.split()[0] for row in table.splitlines() if "WORSE" in row] == ["slow", "slow"]
+
+
+@pytest.mark.long
+def test_a_row_never_ends_at_the_edge_of_a_stall():
+    rows = ["a, b form a mesh", "b stalls for 1 s in every 2 s; 2 s pass"]
+    assert {"[stalled]" in facts_of(rows, seed)[-1]["b"] for seed in range(8)} == {False}

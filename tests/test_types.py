@@ -38,6 +38,7 @@ async def main(peer: Peer, threaded: ThreadedPeer, on_asyncio: AsyncioPeer) -> N
     async_transport(as_async(attached))
     async_transport(AsyncClient())  # wrong
     attached.find("orders", "1", namespace="staging")
+    attached.register_or_replace(attached.find("orders", "1").change(weight=5))
     attached.find(1, 2, 3)  # wrong
     attached.set_status("orders", "1", "SIDEWAYS")  # wrong
     await as_async(attached).find(1, 2)  # wrong

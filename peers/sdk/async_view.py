@@ -39,8 +39,13 @@ def as_async(handle: "Peer | PeerMethods | _Attached") -> AsyncView:
     """
     if isinstance(handle, _View):
         return cast(AsyncView, handle)
+    return cast(AsyncView, _View(loop_form(handle)))
+
+
+def loop_form(handle: "Peer | PeerMethods | _Attached") -> _LoopForm:
+    """Return the form of a handle that `as_async` wraps; raises `BadInput`."""
     if hasattr(handle, "_loop_form"):
-        return cast(AsyncView, _View(handle._loop_form()))
+        return handle._loop_form()
     # Not at the top: an attached program loads neither trio nor the peer.
     from gossamer.peers.runtime.peer import Peer
     from gossamer.peers.sdk.embedding import PeerMethods
@@ -52,7 +57,7 @@ def as_async(handle: "Peer | PeerMethods | _Attached") -> AsyncView:
             f"handle must be an embedded or attached peer, not {type(handle).__name__}:"
             " for a remote peer, use AsyncClient directly",
         )
-    return cast(AsyncView, _View(loop_view(handle)))
+    return loop_view(handle)
 
 
 class _View:

@@ -5,10 +5,11 @@ import time
 from collections.abc import Callable, Hashable
 from random import Random
 from threading import RLock
-from typing import Any, ClassVar, cast
+from typing import ClassVar, cast
 from weakref import WeakSet, ref
 
 from gossamer.gossip import BoundedMap
+from gossamer.peers.balancing.hooks import hooks_of
 from gossamer.peers.balancing.policies import Ejection, ServiceHealth
 from gossamer.peers.model import Instance
 
@@ -19,16 +20,6 @@ _BALANCERS_LIMIT = 16
 _logger = logging.getLogger("gossamer")
 
 _tables_lock = RLock()
-
-
-def _owner_of(handle: Any) -> Any:
-    return handle._table_owner() if hasattr(type(handle), "_table_owner") else handle
-
-
-def new_rng(handle: object) -> Random:
-    """Return a generator for a balancer; the peer of a test mesh makes it repeatable."""
-    owner = _owner_of(handle)
-    return cast(Random, owner._new_rng()) if hasattr(type(owner), "_new_rng") else Random()
 
 
 class Results:
@@ -105,15 +96,14 @@ class CallTable:
         """The number of ejections, without their extensions after failed trials."""
 
     @classmethod
-    def of(cls, handle: Any) -> "CallTable":
+    def of(cls, handle: object) -> "CallTable":
         """Return the table of a handle; all handles of a peer have the same one."""
-        owner = _owner_of(handle)
+        hooks = hooks_of(handle)
         # In tests of users, the peer may be any object with `lookup`.
-        attributes = getattr(owner, "__dict__", None)
+        attributes = getattr(hooks.table_owner, "__dict__", None)
         if not isinstance(attributes, dict):
             attributes = {}
-        # The peer of a test mesh may have a virtual clock.
-        clock = owner._now if hasattr(type(owner), "_now") else time.monotonic
+        clock = hooks.clock or time.monotonic
         if attributes.get("_call_table") is None:
             with _tables_lock:
                 attributes["_call_table"] = attributes.get("_call_table") or cls(clock)
@@ -125,8 +115,9 @@ class CallTable:
         """Return the results of all clients that call a service with these failure rules."""
         key = service, eject_after, rules
         with _tables_lock:
-            known = self._shared.get(key)
-            results = known or Results(peer, service, eject_after, self._clock, new_rng(peer))
+            results = self._shared.get(key) or Results(
+                peer, service, eject_after, self._clock, hooks_of(peer).new_rng()
+            )
             self._shared.keep(key, results)
             return results
 

@@ -5,7 +5,7 @@ from typing import Any, Self
 from gossamer.peers.model import Reason
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.sdk.contrib.server_peer import ProcessPeers, ServerPeer
-from gossamer.peers.sdk.embedding import ThreadedWatch
+from gossamer.peers.sdk.embedding import PeerMethods, ThreadedWatch
 from gossamer.peers.sdk.embedding.on_asyncio import AsyncioWatch, loop_view
 
 
@@ -20,6 +20,7 @@ class _OfflineHandle(ServerPeer):
 
     def watch_regions(self) -> Any:
         peer = self._current()
+        assert isinstance(peer, PeerMethods)
         return self._watch_class(peer._bridge.call(peer._target.watch_regions), peer._bridge)
 
 
@@ -33,7 +34,8 @@ class OfflineAttachment(_OfflineHandle):
     _watch_class = ThreadedWatch
 
     def __init__(self) -> None:
-        super().__init__(ProcessPeers(PeerConfig()))
+        self._config = PeerConfig()
+        super().__init__(ProcessPeers(self._config))
 
     def close(self) -> None:
         """Do nothing, since all handles share the peer."""
@@ -45,7 +47,7 @@ class OfflineAttachment(_OfflineHandle):
         pass
 
     async def __aenter__(self) -> _AsyncOfflineAttachment:
-        return _AsyncOfflineAttachment(ProcessPeers(self._peers.given, loop_view))
+        return _AsyncOfflineAttachment(ProcessPeers(self._config, loop_view))
 
     async def __aexit__(self, *_: object) -> None:
         pass

@@ -7,7 +7,7 @@ from gossamer.peers.model import ServiceFields
 from gossamer.peers.runtime.settings import PeerConfig
 
 from .django_project import end_search, project_handle
-from .handles import Attached
+from .helper_peer import Attached
 from .options import read_options
 from .serving import ServedApplication
 

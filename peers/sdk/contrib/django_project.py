@@ -17,6 +17,7 @@ from typing import Any
 
 from gossamer.peers.model import Unavailable
 
+from .helper_peer import AnyHandle
 from .server_peer import ProcessPeers, ServerPeer
 from .simulated import SimulatedServer, current_server
 
@@ -37,7 +38,7 @@ def end_search(peers: ProcessPeers) -> None:
         raise _EndOfSearch(peers)
 
 
-class _UnconfiguredPeers(ProcessPeers):
+class _UnconfiguredPeers:
     """What the project's handle has until `register` is called, or its first use finds that."""
 
     @property
@@ -50,14 +51,14 @@ class _UnconfiguredPeers(ProcessPeers):
     def simulated_server(self) -> SimulatedServer | None:
         return current_server.get()
 
-    def current(self) -> Any:
+    def current(self) -> AnyHandle:
         with _lock:
             if project_handle._peers is self:
                 project_handle._peers = _search()
         return project_handle._current()
 
 
-project_handle = ServerPeer(_UnconfiguredPeers(None))
+project_handle = ServerPeer(_UnconfiguredPeers())
 """The handle of the project's `register`, whether or not this process has called that."""
 
 

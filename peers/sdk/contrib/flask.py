@@ -2,13 +2,13 @@
 
 import os
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Unpack
+from typing import TYPE_CHECKING, Unpack, cast
 
 from gossamer._libraries import needs_extra
 from gossamer.peers.model import ServiceFields
 from gossamer.peers.runtime.settings import PeerConfig
 
-from .handles import Attached
+from .helper_peer import Attached, is_attached
 from .options import read_options
 from .serving import ServedApplication
 
@@ -69,12 +69,11 @@ def register(
     app.wsgi_app = served.wrap(app.wsgi_app)  # type: ignore[method-assign]
     if _is_served():
         served.start_when_serving()
-        if not isinstance(peer, Attached) and not served.peers.is_offline:
+        if not is_attached(peer) and not served.peers.is_offline:
             from gossamer.peers.sdk.embedding import close_when_reloading
 
             close_when_reloading(served)
-    handle: ThreadedPeer = served.peers.handle
-    return handle
+    return cast("ThreadedPeer", served.peers.handle)
 
 
 def _is_served() -> bool:

@@ -4,6 +4,8 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Protocol
 from weakref import WeakKeyDictionary
 
+from gossamer.peers.balancing.hooks import hooks_of
+
 if TYPE_CHECKING:
     from gossamer.peers.runtime.peer import PauseSwitch
     from gossamer.peers.sdk.embedding import ThreadedPeer
@@ -67,9 +69,9 @@ def explain_simulated(address: str, other_way: str = "") -> str:
     )
 
 
-def simulated_host(handle: Any) -> SimulatedHost | None:
+def simulated_host(handle: object) -> SimulatedHost | None:
     """Return the host of a peer if it is in a test mesh."""
-    peer = handle._table_owner() if hasattr(type(handle), "_table_owner") else handle
+    peer = hooks_of(handle).table_owner
     # Not `getattr`: the handle of a web helper would start a peer.
     network = getattr(peer, "__dict__", {}).get("_network")
     host: SimulatedHost | None = getattr(network, "programs", None)

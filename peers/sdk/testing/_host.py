@@ -18,6 +18,7 @@ from gossamer.peers.sdk.contrib.owner_calls import wait_until
 from gossamer.peers.sdk.contrib.reconciler import Reconciler
 from gossamer.peers.sdk.contrib.signals import SignalDelay
 from gossamer.peers.sdk.contrib.simulated import real_address_hint
+from gossamer.peers.sdk.embedding import ThreadedPeer
 from gossamer.simulations import MemoryHost, MemoryNetwork, MemoryStream
 
 from ._httpcore import route_transport
@@ -142,6 +143,7 @@ class SimulatedListing(Listing):
     """A `Listing` that runs in the mesh's loop and on its clock, without threads or signals."""
 
     signal_delay = _NoSignalDelay
+    peer: ThreadedPeer  # no program attaches to a test mesh
     _reconciler: Reconciler
 
     def __init__(self, host: ProgramHost, *args: Any) -> None:

@@ -7,13 +7,17 @@ import random
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, get_args
+from unittest.mock import Mock
 
 import pytest
 import trio
 from samples.balanced import Shown, instance
 
+from gossamer import ThreadedPeer
 from gossamer.asyncio import open_peer
 from gossamer.balance import Balancer, PolicyName
 from gossamer.peers import BadInput, Instance, NoInstanceError, PeerConfig, run_in_thread
@@ -99,6 +103,7 @@ def test_a_forked_process_begins_anew() -> None:
     program = """
 import os, sys, threading, warnings
 from samples.balanced import Shown, instance
+from gossamer import ThreadedPeer
 from gossamer.asyncio import open_peer
 from gossamer.balance import Balancer
 warnings.simplefilter("ignore")
@@ -215,3 +220,17 @@ def test_forked_workers_do_not_share_their_random_choices():
     in_parent = rng.getstate()
     balancer._after_fork()
     assert rng.getstate() != in_parent
+
+
+@pytest.mark.parametrize(
+    "make_fake",
+    [SimpleNamespace, Mock, partial(Mock, spec=ThreadedPeer)],
+    ids=["only-lookup", "mock", "mock-with-spec"],
+)
+def test_a_users_fake_is_asked_for_no_clock_and_no_generator(make_fake):
+    fake = make_fake(lookup=Shown(instance(1), instance(2)).lookup)
+    balancer, called = Balancer(fake, "orders"), set()
+    for _ in range(50):
+        with balancer.call() as chosen:
+            called.add(chosen.id)
+    assert len(called) == 2

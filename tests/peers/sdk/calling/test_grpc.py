@@ -24,6 +24,7 @@ from gossamer import BadInput, Lookup, NoInstanceError, PeerConfig, run_in_threa
 from gossamer.client import attach
 from gossamer.contrib.asgi import lifespan
 from gossamer.contrib.grpc import async_channel, channel
+from gossamer.peers.balancing.hooks import HasHooks, Hooks
 from gossamer.peers.runtime.encryption import write_key_file
 from gossamer.peers.sdk.calling.grpc_targets import Resolver
 from gossamer.testing import make_instance, memory_mesh
@@ -61,7 +62,7 @@ def connect(request, peer):
         yield connect
 
 
-class Listed:
+class Listed(HasHooks):
     """A user's stand-in for a peer; it counts lookups."""
 
     def __init__(self, *instances):
@@ -82,8 +83,9 @@ class Listed:
         enough = self.lookups + 5
         eventually(lambda: self.lookups >= enough, LIMIT)
 
-    def _new_rng(self):
-        return Random(1)
+    @property
+    def _balancer_hooks(self):
+        return Hooks(self, new_rng=lambda: Random(1))
 
 
 def at(server):
@@ -149,7 +151,8 @@ def test_any_name_of_a_service_works(peer, register, start, connect, name):
 
 
 def test_a_canary_gets_its_share_over_lasting_connections(peer, serve, connect, monkeypatch):
-    monkeypatch.setattr(type(peer._table_owner()), "_new_rng", lambda _: Random(1))
+    seeded = peer._balancer_hooks._replace(new_rng=lambda: Random(1))
+    monkeypatch.setattr(peer, "_balancer_hooks", seeded)
     serve("a"), serve("b")
     canary = serve("c", tags=["v2"])
     peer.kv.put(RULES, 'canary = "v2 5%"')

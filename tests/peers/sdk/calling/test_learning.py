@@ -26,6 +26,7 @@ from gossamer.contrib.aiohttp import connector
 from gossamer.contrib.httpx import async_transport, transport
 from gossamer.contrib.requests import session
 from gossamer.peers import format_address
+from gossamer.peers.balancing.hooks import hooks_of
 
 pytestmark = [pytest.mark.sockets, pytest.mark.extras]
 
@@ -79,7 +80,7 @@ async_clients = pytest.mark.parametrize("open_client", [open_httpx, open_aiohttp
 @pytest.fixture
 def pair(peer, register):
     """Two instances of `orders`, at a peer that has learned nothing yet."""
-    peer._table_owner()._call_table = None
+    hooks_of(peer).table_owner._call_table = None
     with http_services("bad", "good") as services:
         register("orders", *services)
         yield services
@@ -288,6 +289,7 @@ import asyncio, os, sys, aiohttp, httpx, requests
 from gossamer import PeerConfig, start_peer
 from gossamer.balance import Balancer
 from gossamer.contrib.aiohttp import connector
+from gossamer.peers.balancing.hooks import hooks_of
 from gossamer.contrib.httpx import transport
 from gossamer.contrib.requests import session
 

@@ -30,10 +30,10 @@ def publish(version: str) -> None:
     peer.register("members", id=name, port=peer.address[1], metadata={"version": version})
 
 
-name, settings, *seeds = sys.argv[1:]
-config = PeerConfig(name=name, bind="127.0.0.1:0", join=seeds, protocol=json.loads(settings))
+name, host, settings, *seeds = sys.argv[1:]
+config = PeerConfig(name=name, bind=f"{host}:0", join=seeds, protocol=json.loads(settings))
 with run_in_thread(config) as peer:
-    report("address", f"127.0.0.1:{peer.address[1]}", time.time())
+    report("address", f"{host}:{peer.address[1]}", time.time())
     publish("0")
     threading.Thread(target=watch, daemon=True).start()
     for line in sys.stdin:

@@ -28,10 +28,10 @@ def watch() -> None:
                 report(event.member.name, event.member.meta["version"], at)
 
 
-name, settings, *seeds = sys.argv[1:]
+name, host, settings, *seeds = sys.argv[1:]
 config = kinship.Config.lan(
     name=name,
-    bind="127.0.0.1:0",
+    bind=f"{host}:0",
     seeds=seeds,
     meta={"version": "0"},
     insecure_plaintext=True,

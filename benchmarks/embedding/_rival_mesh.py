@@ -1,6 +1,6 @@
 """A mesh of `rivals.py`: member processes of any library, and what each of them has seen.
 
-A member gets the arguments `NAME SETTINGS [SEED]`, and publishes each line of its input as its
+A member gets the arguments `NAME HOST SETTINGS [SEED]`, and publishes each line of its input as its
 version. It prints lines of three words, of which the last is a Unix timestamp:
 
     address HOST:PORT AT     it listens there
@@ -22,6 +22,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from itertools import count, takewhile
 from typing import NamedTuple
+
+from real.lab import Host, NetworkLab
 
 from benchmarks.support.checkouts import BUILT
 from benchmarks.support.processes import cpu
@@ -46,13 +48,20 @@ class Contender(NamedTuple):
 class Member:
     """One process, and its reports by their first word."""
 
-    def __init__(self, contender: Contender, name: str, seeds: Sequence[str]) -> None:
-        self.name = name
+    def __init__(
+        self, contender: Contender, name: str, seeds: Sequence[str], host: Host | None
+    ) -> None:
+        self.name, self.host = name, host
         self.reports: defaultdict[str, list[tuple[str, float]]] = defaultdict(list)
+        prefix, address, environment = [], "127.0.0.1", contender.environment
+        if host is not None:
+            prefix, address = host.prefix, host.address
+            environment = {**environment, "GOSSAMER_TRUST_NETWORK": "gossip"}
+        arguments = [name, address, json.dumps(contender.settings), *seeds]
         with LOG.open("ab") as log:
             self.process = subprocess.Popen(
-                [*contender.command, name, json.dumps(contender.settings), *seeds],
-                env=contender.environment,
+                [*prefix, *contender.command, *arguments],
+                env=environment,
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=log,
@@ -111,12 +120,15 @@ class Member:
 
 
 class Mesh:
-    """The members of one contender; the first is the seed, and never fails."""
+    """The members of one contender; the first is the seed, and never fails.
 
-    def __init__(self, stack: ExitStack, contender: Contender) -> None:
+    They run on loopback, or each on its own host of a laboratory.
+    """
+
+    def __init__(self, stack: ExitStack, contender: Contender, lab: NetworkLab | None) -> None:
         self.members: list[Member] = []
         self.start_costs: list[float] = []
-        self._stack, self._contender = stack, contender
+        self._stack, self._contender, self._lab = stack, contender, lab
         self._started: list[Member] = []
         self._failed_at: dict[str, float] = {}
         self._versions = count(1)
@@ -140,7 +152,8 @@ class Mesh:
     def add_member(self) -> None:
         """Start a member, and note its CPU time until it has seen the seed."""
         seeds = [seed.reports["address"][0][0] for seed in self.members[:1]]
-        member = Member(self._contender, f"m{len(self._started)}", seeds)
+        host = None if self._lab is None else self._lab.host()
+        member = Member(self._contender, f"m{len(self._started)}", seeds, host)
         self._stack.callback(member.kill)
         self._started.append(member)
         self.members.append(member)
@@ -184,11 +197,25 @@ class Mesh:
         self._wait(lambda: all(None not in delays(*change) for change in published), timeout)
         return [delays(*change) for change in published]
 
-    def fail(self, fault: signal.Signals, timeout: float) -> tuple[Delays, Delays]:
-        """Signal a member; return the delays until the others avoid it, and remove it."""
+    def kill(self, victim: Member) -> None:
+        """The fault of a process that crashes."""
+        victim.process.send_signal(signal.SIGKILL)
+
+    def stop(self, victim: Member) -> None:
+        """The fault of a process that hangs, while its host still accepts connections."""
+        victim.process.send_signal(signal.SIGSTOP)
+
+    def drop(self, victim: Member) -> None:
+        """The fault of a host that loses its power or its cable."""
+        self._lab.cut([victim.host], [member.host for member in self.members])
+
+    def fail(
+        self, fault: Callable[["Mesh", Member], None], timeout: float
+    ) -> tuple[Delays, Delays]:
+        """Let a member fail; return the delays until the others avoid it, and remove it."""
         victim = self.members.pop(1)
         began = self._failed_at[victim.name] = time.time()
-        victim.process.send_signal(fault)
+        fault(self, victim)
 
         def delays(*states: str) -> Delays:
             return self._delays(victim, began, lambda state: state in states, timeout)

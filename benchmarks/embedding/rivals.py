@@ -1,25 +1,29 @@
-"""Eight embedded members beside those of kinship and memberlist, by default and tuned.
+"""Eight embedded members beside those of kinship, memberlist and Zenoh.
 
-    python -m benchmarks rivals [--against DIR] [--only gossamer kinship] [--stalls-only]
+    python -m benchmarks rivals [--against DIR] [--only gossamer zenoh] [--rows killed] [--tuned]
 
-It takes about 45 minutes, and prints a table in Markdown. The first run installs kinship and
-builds memberlist under build/; benchmarks/support/others.py says from where.
+It takes about 40 minutes, and prints a table in Markdown. The first run installs kinship and Zenoh
+and builds memberlist under build/; benchmarks/support/others.py says from where.
 The members log to build/bench/rivals.log.
 
 Each member is a process on loopback, without encryption, and one mesh runs at a time. The Python
 libraries are used through their blocking APIs. A member publishes a version: in the metadata of an
-instance for Gossamer, and in its own metadata for the others.
+instance for Gossamer, in the name of a liveliness token for Zenoh, and in its own metadata for the
+others. The members themselves note when they see something, so no figure depends on polling.
 
-- change: from the call that publishes until the application of another member has the version.
+- changes: from the call that publishes until the application of another member has the version.
   Occasional changes are about a second apart; frequent ones come four times a second.
-- killed, silent: from SIGKILL or SIGSTOP until the last member has reacted. A cell has the median
-  and the range of 20 faults, since single ones differ by over a second.
-  A new member replaces each victim, and a new mesh starts after two silent ones.
-  Callers can avoid a member once it is suspect. memberlist tells applications only of removals.
-- stalls: the same for a silent process, while SIGSTOP and SIGCONT stall every member for one second
-  in two, as a thread does that holds the GIL. Each of 5 faults gets a new mesh.
-- start: the CPU time of a process until it has joined, with the interpreter and the imports.
-- idle: the CPU time and the private memory of one member, after the mesh has formed.
+- killed, silent: from SIGKILL or SIGSTOP for a ninth member until the last of the eight has
+  reacted. A cell has the median and the range of 20 faults, since single ones differ by over a
+  second. A new member replaces each victim, and a new mesh starts after two silent ones. Callers
+  can avoid a member once it is suspect. memberlist and Zenoh tell applications only of removals.
+- dropped: the same for a host whose packets nftables drops in both directions. Each member has its
+  own network namespace, so this needs root. The time includes the run of `nft`.
+- stalls: the same for a silent one of eight, while SIGSTOP and SIGCONT stall every member for one
+  second in two, as a thread does that holds the GIL. Each of 5 faults gets a new mesh.
+- costs: the CPU time of a process until it has joined, with the interpreter and the imports; then
+  the CPU time and the private memory of an idle member. Here all meshes run at once, since the
+  speed of a machine drifts by more than two releases differ.
 
 A change that some member lacks after 3 s, or a fault after 15 s (60 s with stalls), counts as
 incomplete. It stays in the figures as "over" that timeout.
@@ -27,40 +31,70 @@ incomplete. It stays in the figures as "over" that timeout.
 
 import math
 import os
-import signal
 import sys
 import time
 from argparse import Namespace
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from statistics import median
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
 
-from benchmarks.embedding._rival_mesh import LOG, Contender, Delays, Mesh
+from real.lab import open_network_lab
+from real.namespaces import unavailable
+
+from benchmarks.embedding._rival_mesh import LOG, Contender, Delays, Member, Mesh
 from benchmarks.support import others
 from benchmarks.support.checkouts import ROOT, Side
 from benchmarks.support.options import argument_parser
 from benchmarks.support.processes import clean_up_at_sigterm, cpu, memory
 from benchmarks.support.report import log, say
 
-LIBRARIES = ("gossamer", "kinship", "memberlist")
+LIBRARIES = ("gossamer", "kinship", "memberlist", "zenoh")
+ON_PYPI = {"kinship": ("kinship", "0.4.0"), "zenoh": ("eclipse-zenoh", "1.10.2")}
 # In seconds.
 CHANGE_TIMEOUT, FAULT_TIMEOUT = 3.0, 15.0
 STALL, STALLED_TIMEOUT = 1.0, 60.0
 # The members stall for this long before the fault, so that their local health has adapted.
 STALLED_BEFORE = 10.0
-SETTLE, IDLE = 1.5, 2.0
+SETTLE = 1.5
+# The rumors of the joins end before the idle time begins.
+IDLE_AFTER = 5.0
 # Gossamer takes a third silent member within a minute for a partition, and keeps its instances.
 SILENT_PER_MESH = 2
 
-TUNED_GOSSAMER = {"probe_interval": 0.2, "probe_timeout": 0.1}
 # Twice the default retransmissions, so that gossip hardly ever misses a member.
-TUNED_RIVAL = {
+TUNED_SWIM = {
     "probe_interval": 0.1,
     "probe_timeout": 0.05,
     "gossip_interval": 0.01,
     "retransmit_mult": 8,
 }
+TUNED = {
+    "gossamer": {"probe_interval": 0.2, "probe_timeout": 0.1},
+    "kinship": TUNED_SWIM,
+    "memberlist": TUNED_SWIM,
+    # In milliseconds: as long as the tuned kinship and memberlist need to remove a member.
+    "zenoh": {"transport/link/tx/lease": 600},
+}
+
+
+class Fault(NamedTuple):
+    """A way in which a member fails."""
+
+    label: str
+    apply: Callable[[Mesh, Member], None]
+    per_mesh: int = sys.maxsize
+    needs_hosts: bool = False
+
+
+FAULTS = {
+    "killed": Fault("killed process", Mesh.kill),
+    "silent": Fault("silent process", Mesh.stop, SILENT_PER_MESH),
+    "dropped": Fault("dropped packets", Mesh.drop, SILENT_PER_MESH, needs_hosts=True),
+}
+ROWS = ("changes", *FAULTS, "stalls", "costs")
 
 
 def python_member(label: str, python: str, script: str, import_path: Path) -> Contender:
@@ -80,9 +114,9 @@ def find_library(library: str) -> Contender:
     """Return a library at its defaults; install or build it if necessary."""
     if library == "gossamer":
         return gossamer(Side("Gossamer", ROOT))
-    if library == "kinship" and (directory := others.kinship()):
-        label = f"kinship {others.KINSHIP_VERSION}"
-        return python_member(label, sys.executable, "_kinship_member.py", directory)
+    if library in ON_PYPI and (directory := others.from_pypi(*ON_PYPI[library])):
+        label = " ".join(ON_PYPI[library])
+        return python_member(label, sys.executable, f"_{library}_member.py", directory)
     if library == "memberlist" and (program := others.memberlist()):
         return Contender("memberlist", [program, "member"], os.environ, {})
     sys.exit(f"{library} is missing: see benchmarks/support/others.py, or omit it with --only.")
@@ -90,13 +124,12 @@ def find_library(library: str) -> Contender:
 
 def find_contenders(options: Namespace) -> Iterator[Contender]:
     """Yield the columns of the table."""
-    if options.against:
-        yield gossamer(Side("Gossamer before", options.against.resolve()))
     for library in options.only:
-        default = find_library(library)
-        yield default
-        settings = TUNED_GOSSAMER if library == "gossamer" else TUNED_RIVAL
-        yield default._replace(label=f"{default.label}, tuned", settings=settings)
+        contenders = [find_library(library)]
+        if library == "gossamer" and options.against:
+            contenders.insert(0, gossamer(Side("Gossamer before", options.against.resolve())))
+        for contender in contenders:
+            yield contender._replace(settings=TUNED[library] if options.tuned else {})
 
 
 def format_seconds(seconds: float, timeout: float = math.inf) -> str:
@@ -123,20 +156,7 @@ def format_faults(trials: Sequence[Delays], timeout: float = FAULT_TIMEOUT) -> s
     """Return the median and the range of the times until the last member reacted."""
     times = [max(with_timeouts(delays)) for delays in trials]
     middle, least, most = (format_seconds(of(times), timeout) for of in (median, min, max))
-    return f"{middle} ({least} to {most}){format_incomplete(trials)}"
-
-
-def measure_idle(mesh: Mesh) -> dict[str, str]:
-    """Return the rows of a mesh that has just formed."""
-    pids = [member.process.pid for member in mesh.members]
-    before, began = sum(map(cpu, pids)), time.monotonic()
-    time.sleep(IDLE)
-    cpu_per_second = (sum(map(cpu, pids)) - before) / (time.monotonic() - began) / len(pids)
-    return {
-        "start: CPU time": format_seconds(median(mesh.start_costs)),
-        "idle: private memory": f"{median(memory(pid).private for pid in pids):.0f} MiB",
-        "idle: CPU time per second": format_seconds(cpu_per_second),
-    }
+    return f"{middle} ({least} to {most}, n={len(trials)}){format_incomplete(trials)}"
 
 
 def measure_changes(mesh: Mesh, kind: str, changes: int, interval: float) -> dict[str, str]:
@@ -151,10 +171,14 @@ def measure_changes(mesh: Mesh, kind: str, changes: int, interval: float) -> dic
 
 
 @contextmanager
-def open_mesh(contender: Contender, members: int) -> Iterator[Mesh]:
+def open_mesh(contender: Contender, members: int, *, on_hosts: bool = False) -> Iterator[Mesh]:
     """Run a mesh that has formed."""
     with ExitStack() as stack:
-        mesh = Mesh(stack, contender)
+        lab = None
+        if on_hosts:
+            directory = Path(stack.enter_context(TemporaryDirectory()))
+            lab = stack.enter_context(open_network_lab(directory, trusted=False))
+        mesh = Mesh(stack, contender, lab)
         for _ in range(members):
             mesh.add_member()
         mesh.converge()
@@ -162,31 +186,61 @@ def open_mesh(contender: Contender, members: int) -> Iterator[Mesh]:
         yield mesh
 
 
-def measure_faults(contender: Contender, options: Namespace) -> tuple[dict[str, str], int]:
-    """Return the rows of killed and silent processes, and the removals of healthy members."""
+def measure_costs(contenders: Sequence[Contender], options: Namespace) -> list[dict[str, str]]:
+    """Return the rows of starts and idle members for each contender."""
 
-    def trial(mesh: Mesh, fault: signal.Signals, phase: float) -> tuple[Delays, Delays]:
-        if len(mesh.members) < options.members:
-            mesh.add_member()
-        mesh.converge()
-        time.sleep(1 + phase)  # the join settles
-        return mesh.fail(fault, FAULT_TIMEOUT)
+    def pids(mesh: Mesh) -> list[int]:
+        return [member.process.pid for member in mesh.members]
 
-    # Spread evenly over the default probe period of a second.
-    phases = [number / options.faults for number in range(options.faults)]
-    rows, false_removals = {}, 0
-    for kind, fault, per_mesh in (
-        ("killed", signal.SIGKILL, options.faults),
-        ("silent", signal.SIGSTOP, SILENT_PER_MESH),
-    ):
-        trials = []
-        for first in range(0, options.faults, per_mesh):
-            with open_mesh(contender, options.members) as mesh:
-                trials += [trial(mesh, fault, phase) for phase in phases[first : first + per_mesh]]
-                false_removals += mesh.false_removals()
-        avoided, removed = zip(*trials, strict=True)
-        rows[f"{kind} process: all avoid it"] = format_faults(avoided)
-        rows[f"{kind} process: all remove it"] = format_faults(removed)
+    def cpu_per_member() -> list[float]:
+        return [sum(map(cpu, pids(mesh))) / options.members for mesh in meshes]
+
+    log("costs")
+    with ExitStack() as stack:
+        meshes = [stack.enter_context(open_mesh(each, options.members)) for each in contenders]
+        time.sleep(IDLE_AFTER)
+        at_start = cpu_per_member()
+        time.sleep(options.idle)
+        return [
+            {
+                "start: CPU time": format_seconds(median(mesh.start_costs)),
+                "idle: private memory": (
+                    f"{median(memory(pid).private for pid in pids(mesh)):.0f} MiB"
+                ),
+                "idle: CPU time per second": f"{1000 * (after - before) / options.idle:.2f} ms",
+            }
+            for mesh, before, after in zip(meshes, at_start, cpu_per_member(), strict=True)
+        ]
+
+
+def measure_faults(
+    contender: Contender, fault: Fault, options: Namespace
+) -> tuple[dict[str, str], int]:
+    """Return the rows of one kind of fault, and the removals of healthy members."""
+    trials: list[tuple[Delays, Delays]] = []
+    false_removals = 0
+
+    def is_enough() -> bool:
+        waited = sum(min(FAULT_TIMEOUT, max(with_timeouts(removed))) for _, removed in trials)
+        return len(trials) >= options.faults or waited >= options.max_wait
+
+    while not is_enough():
+        with open_mesh(contender, options.members, on_hosts=fault.needs_hosts) as mesh:
+            for _ in range(fault.per_mesh):
+                mesh.add_member()
+                mesh.converge()
+                # The join settles. The golden ratio spreads any number of faults evenly over the
+                # default probe period of a second.
+                time.sleep(1 + len(trials) * 0.618 % 1)
+                trials.append(mesh.fail(fault.apply, FAULT_TIMEOUT))
+                if is_enough():
+                    break
+            false_removals += mesh.false_removals()
+    avoided, removed = zip(*trials, strict=True)
+    rows = {
+        f"{fault.label}: all avoid it": format_faults(avoided),
+        f"{fault.label}: all remove it": format_faults(removed),
+    }
     return rows, false_removals
 
 
@@ -208,55 +262,76 @@ def measure_stalls(contender: Contender, options: Namespace) -> dict[str, str]:
 
 
 def measure(contender: Contender, options: Namespace) -> dict[str, str]:
-    """Return one column of the table."""
+    """Return one column of the table, without the costs."""
     log(contender.label)
-    stalls = measure_stalls(contender, options)
-    if options.stalls_only:
-        return stalls
-    with open_mesh(contender, options.members) as mesh:
-        costs = measure_idle(mesh)
-        occasional = measure_changes(mesh, "occasional", options.changes, 1.1)
-        frequent = measure_changes(mesh, "frequent", 2 * options.changes, 0.25)
-        removed_before_faults = mesh.false_removals()
-    faults, false_removals = measure_faults(contender, options)
-    removals = {"removals of healthy members": str(removed_before_faults + false_removals)}
-    return occasional | frequent | faults | removals | stalls | costs
+    rows: dict[str, str] = {}
+    false_removals = []
+    if "changes" in options.rows:
+        with open_mesh(contender, options.members) as mesh:
+            rows |= measure_changes(mesh, "occasional", options.changes, 1.1)
+            rows |= measure_changes(mesh, "frequent", 2 * options.changes, 0.25)
+            false_removals.append(mesh.false_removals())
+    for name, fault in FAULTS.items():
+        if name not in options.rows:
+            continue
+        if fault.needs_hosts and (reason := unavailable()):
+            rows[fault.label] = f"not measured: {reason}"
+            continue
+        fault_rows, removals = measure_faults(contender, fault, options)
+        rows |= fault_rows
+        false_removals.append(removals)
+    if false_removals:
+        rows["removals of healthy members"] = str(sum(false_removals))
+    if "stalls" in options.rows:
+        rows |= measure_stalls(contender, options)
+    return rows
 
 
-def main() -> None:
-    """Measure one mesh after the other, and print the table and the settings."""
+def parse_options() -> Namespace:
+    """Return the options of the command line."""
     parser = argument_parser(__doc__)
+    parser.add_argument("--only", nargs="+", choices=LIBRARIES, default=LIBRARIES)
+    parser.add_argument("--rows", nargs="+", choices=ROWS, default=ROWS)
+    parser.add_argument("--against", type=Path, help="another checkout, as one more column")
+    parser.add_argument("--tuned", action="store_true", help="settings for a quick reaction")
     parser.add_argument("--members", type=int, default=8)
     parser.add_argument(
         "--changes", type=int, default=12, help="occasional; twice as many frequent"
     )
     parser.add_argument("--faults", type=int, default=20, help="of each kind")
+    parser.add_argument(
+        "--max-wait",
+        type=float,
+        default=math.inf,
+        metavar="SECONDS",
+        help="no further fault of a kind, once its removals have taken this long in sum",
+    )
     parser.add_argument("--stalled-faults", type=int, default=5, help="with stalls")
-    parser.add_argument("--stalls-only", action="store_true", help="omit the other rows")
-    parser.add_argument("--only", nargs="+", choices=LIBRARIES, default=LIBRARIES)
-    parser.add_argument("--against", type=Path, help="another checkout, as one more column")
+    parser.add_argument("--idle", type=float, default=30, metavar="SECONDS")
     options = parser.parse_args()
-    if options.members < 3 or min(options.changes, options.faults, options.stalled_faults) < 1:
-        parser.error("it needs at least three members, one change and one fault")
+    counts = options.changes, options.faults, options.stalled_faults, options.max_wait, options.idle
+    if options.members < 3 or min(counts) <= 0:
+        parser.error("it needs at least three members, and other numbers above 0")
+    return options
+
+
+def main() -> None:
+    """Measure one mesh after the other, and print the table and the settings."""
+    options = parse_options()
     clean_up_at_sigterm()
     contenders = list(find_contenders(options))
     LOG.parent.mkdir(parents=True, exist_ok=True)
     LOG.write_bytes(b"")
     columns = [measure(contender, options) for contender in contenders]
+    if "costs" in options.rows:
+        for column, costs in zip(columns, measure_costs(contenders, options), strict=True):
+            column.update(costs)
 
     say(f"| | {' | '.join(contender.label for contender in contenders)} |")
     say("|---" * (len(columns) + 1) + "|")
     for row in columns[0]:
         say(f"| {row} | {' | '.join(column[row] for column in columns)} |")
-    calm = (
-        f"{options.changes} occasional and {2 * options.changes} frequent changes;"
-        f" {options.faults} faults of each kind, and "
-    )
-    say(
-        f"\n{options.members} members; {'' if options.stalls_only else calm}"
-        f"{options.stalled_faults} faults with stalls, as median and range."
-        " LAN defaults, unencrypted, and:\n"
-    )
+    say(f"\n{options.members} members, unencrypted, with LAN defaults. Faults: median and range.")
     for contender in contenders:
         if settings := ", ".join(f"`{name}={value}`" for name, value in contender.settings.items()):
             say(f"- {contender.label}: {settings}")

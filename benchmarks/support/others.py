@@ -2,7 +2,7 @@
 
 `etcd` comes from the machine, or else from conda-forge through `micromamba`.
 `go` builds memberlist and Serf; it comes from the same places.
-kinship comes from PyPI.
+kinship and Zenoh come from PyPI.
 """
 
 import os
@@ -14,7 +14,6 @@ from pathlib import Path
 from benchmarks.support.checkouts import BUILT
 
 _SERF = "github.com/hashicorp/serf/cmd/serf@v0.11.0"
-KINSHIP_VERSION = "0.4.0"
 
 
 def etcd() -> str | None:
@@ -22,13 +21,13 @@ def etcd() -> str | None:
     return _find("etcd")
 
 
-def kinship() -> Path | None:
-    """Return a directory from which kinship can be imported, if it can be installed."""
-    target = BUILT / f"kinship-{KINSHIP_VERSION}"
+def from_pypi(package: str, version: str) -> Path | None:
+    """Return a directory from which a package can be imported, if it can be installed."""
+    target = BUILT / f"{package}-{version}"
     if not target.exists():
-        sys.stderr.write("Installing kinship from PyPI ...\n")
+        sys.stderr.write(f"Installing {package} from PyPI ...\n")
         command = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
-        command += ["--target", str(target), f"kinship=={KINSHIP_VERSION}"]
+        command += ["--target", str(target), f"{package}=={version}"]
         subprocess.run(command, check=False)
     return target if target.exists() else None
 

@@ -53,12 +53,12 @@ func configure(config *memberlist.Config, settings string) {
 	}
 }
 
-func runMember(name, settings string, seeds []string) {
+func runMember(name, host, settings string, seeds []string) {
 	delegate := &versioned{}
 	delegate.version.Store("0")
 	config := memberlist.DefaultLANConfig()
 	config.Name, config.Delegate, config.Events = name, delegate, delegate
-	config.BindAddr, config.BindPort, config.AdvertisePort = "127.0.0.1", 0, 0
+	config.BindAddr, config.BindPort, config.AdvertisePort = host, 0, 0
 	config.LogOutput = io.Discard
 	configure(config, settings)
 	list, err := memberlist.Create(config)

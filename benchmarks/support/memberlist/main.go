@@ -82,7 +82,7 @@ func main() {
 	changes := flag.Int("changes", 40, "messages, one after another")
 	flag.Parse()
 	if flag.Arg(0) == "member" {
-		runMember(flag.Arg(1), flag.Arg(2), flag.Args()[3:])
+		runMember(flag.Arg(1), flag.Arg(2), flag.Arg(3), flag.Args()[4:])
 		return
 	}
 	time.AfterFunc(2*time.Minute, func() { log.Fatal("memberlist: some members lost contact") })

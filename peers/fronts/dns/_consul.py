@@ -4,6 +4,7 @@ Any client can write `foreign`, so nothing here relies on its form.
 """
 
 import json
+from dataclasses import replace
 from typing import Any
 
 from gossamer.peers.model import Instance
@@ -13,12 +14,26 @@ _MARK = "consul"
 _NODES = "consul-nodes/node"
 
 
+def without_warning(instance: Instance) -> Instance:
+    """Return an instance that has its `weight_of` as its weight, whatever weight it gets later."""
+    if not _may_have_warning(instance):
+        return instance
+    return replace(instance, weight=weight_of(instance), foreign="", checks=())
+
+
+def _may_have_warning(instance: Instance) -> bool:
+    return _has_warning_check(instance) or '"status":"warning"' in instance.foreign
+
+
+def _has_warning_check(instance: Instance) -> bool:
+    return any(each.status == "warning" for each in instance.checks)
+
+
 def weight_of(instance: Instance) -> int:
     """Return the weight of an instance; with a warning it is Consul's `Weights.Warning`."""
-    has_warning = any(each.status == "warning" for each in instance.checks)
-    if not (has_warning or '"status":"warning"' in instance.foreign):
+    if not _may_have_warning(instance):
         return instance.weight
-    kept = _read(instance)
+    kept, has_warning = _read(instance), _has_warning_check(instance)
     stated, weight = kept.get("stated"), kept.get("warning", 1)
     if isinstance(stated, list):
         has_warning |= any(isinstance(e, dict) and e.get("status") == "warning" for e in stated)

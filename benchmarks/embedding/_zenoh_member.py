@@ -21,7 +21,7 @@ def report(member: str, state: str, at: float) -> None:
 
 def watch() -> None:
     versions: dict[str, str] = {}
-    for sample in liveliness.declare_subscriber("members/**", history=True):
+    for sample in subscriber:
         at = time.time()
         _, member, version = str(sample.key_expr).split("/")
         if sample.kind == zenoh.SampleKind.PUT:
@@ -48,6 +48,7 @@ with zenoh.open(config) as session:
     report("address", address, time.time())
     liveliness = session.liveliness()
     token = liveliness.declare_token(f"members/{name}/0")
+    subscriber = liveliness.declare_subscriber("members/**", history=True)
     threading.Thread(target=watch, daemon=True).start()
     for line in sys.stdin:
         began = time.time()

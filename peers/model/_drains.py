@@ -69,6 +69,12 @@ class Selector(NamedTuple):
         return cls("instance", one_name(f"{service}/{id}"))
 
     @property
+    def subject(self) -> tuple[str, str] | None:
+        """The service and the id of its instance; None if it selects a place."""
+        service, _, instance_id = self.name.rpartition("/")
+        return (service, instance_id) if self.kind == "instance" else None
+
+    @property
     def key(self) -> str:
         """The key of its drain."""
         return f"{DRAIN_KEYS}{self.kind}/{self.name}"

@@ -7,7 +7,7 @@ from typing import Annotated, NamedTuple, TypedDict
 
 import trio
 
-from gossamer.peers.model import ALL_NAMESPACES, Instance
+from gossamer.peers.model import ALL_NAMESPACES, Instance, Selector, selectors_of
 from gossamer.peers.model.api import Catalog, unguarded
 
 _SLICE = 200
@@ -39,29 +39,36 @@ class Impact(NamedTuple):
 
 async def measure_impact(
     catalog: Catalog,
-    covers: Callable[[Instance], bool],
+    selector: Selector,
     is_drained: Callable[[Instance], bool] = lambda _: False,
     *,
     is_applied: bool = False,
 ) -> Impact:
-    """Return the impact of taking out the instances that `covers` selects.
+    """Return the impact of taking out the instances that a selector covers.
 
     `is_drained` knows the latest drains, which lookups may not show yet.
     With `is_applied`, the instances are out of service already.
     """
     readable = {service.name for service in catalog.each_service(ALL_NAMESPACES)}
     registry, impact, steps = unguarded(catalog), Impact(Counter(), [], readable), count(1)
-    for service in registry.each_service(ALL_NAMESPACES):
+    if (subject := selector.subject) is None:
+        services = [service.name for service in registry.each_service(ALL_NAMESPACES)]
+    else:
+        services = [subject[0]]
+
+    def is_up(instance: Instance) -> bool:
+        return instance.status == "UP" and not is_drained(instance)
+
+    for service in services:
         loses_up = keeps_up = False
-        for instance in registry.peek(service.name):
-            is_up = instance.status == "UP" and not is_drained(instance)
-            if covers(instance):
-                impact.covered[service.name] += 1
-                loses_up |= is_up or is_applied
+        for instance in registry.peek(service):
+            if selector in selectors_of(instance):
+                impact.covered[service] += 1
+                loses_up = loses_up or is_applied or is_up(instance)
             else:
-                keeps_up |= is_up and instance.verified
+                keeps_up = keeps_up or (instance.verified and is_up(instance))
             if next(steps) % _SLICE == 0:
                 await trio.lowlevel.checkpoint()
         if loses_up and not keeps_up:
-            impact.emptied.append(service.name)
+            impact.emptied.append(service)
     return impact

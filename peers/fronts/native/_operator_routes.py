@@ -13,7 +13,6 @@ from gossamer.peers.model import (
     format_address,
     missing,
     one_name,
-    selectors_of,
 )
 from gossamer.peers.model.api import Catalog, Operator
 from gossamer.peers.system.http import (
@@ -188,9 +187,7 @@ class OperatorRoutes:
         async def begin() -> Response:
             state = await self._set_maintenance(True, reason)
             own = Selector("member", self._operator.info().name)
-            impact = await measure_impact(
-                self._catalog, lambda instance: own in selectors_of(instance), is_applied=True
-            )
+            impact = await measure_impact(self._catalog, own, is_applied=True)
             return json_response(state | impact.to_json())
 
         return Pending(begin, abandoned=False)

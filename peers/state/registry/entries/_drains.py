@@ -7,6 +7,7 @@ Example: docs/explanation/rules-by-example.md#a-drain
 """
 
 from collections import Counter
+from collections.abc import Collection
 from dataclasses import replace
 from math import inf
 from typing import NamedTuple
@@ -41,7 +42,7 @@ class Drains:
 
     def __init__(self) -> None:
         self._by_key: dict[str, Drain] = {}
-        self._has_changed = False
+        self._changed: dict[Selector, None] = {}
         self._covered: dict[InstanceKey, _Covered] = {}
         # By member: the number of its instances that have each combination of drains.
         self._counts: dict[str | None, Counter[frozenset[Selector]]] = {}
@@ -52,7 +53,7 @@ class Drains:
     def current(self) -> tuple[Drain, ...]:
         """Return all drains with their numbers of instances, by kind and name."""
         drains = tuple(drain for _, drain in sorted(self._by_key.items()))
-        if self._has_changed:
+        if self._changed:
             return drains
         totals = Counter[tuple[str, str]]()
         for counts in self._counts.values():
@@ -89,20 +90,21 @@ class Drains:
 
     def update(self, entry: KeyValue) -> None:
         """Handle a change or the deletion of a key; lookups follow with the next tick."""
-        drain = Drain.decode(entry)
-        self._has_changed |= drain != self._by_key.pop(entry.key, None)
+        drain, before = Drain.decode(entry), self._by_key.pop(entry.key, None)
+        if drain != before and (changed := drain or before):
+            self._changed[Selector(changed.kind, changed.name)] = None
         if drain is not None:
             self._by_key[entry.key] = drain
 
     @property
     def deadline(self) -> float:
         """Zero while lookups lack a change."""
-        return 0.0 if self._has_changed else inf
+        return 0.0 if self._changed else inf
 
-    def take_change(self) -> bool:
-        """Return whether a drain has changed since the last call."""
-        has_changed, self._has_changed = self._has_changed, False
-        return has_changed
+    def take_changes(self) -> Collection[Selector]:
+        """Return the selectors whose drains have changed since the last call."""
+        changed, self._changed = self._changed, {}
+        return changed
 
     def may_cover(self, owner: str, value: bytes) -> bool:
         """Return False if no drain covers an encoded record; much faster than decoding it."""

@@ -1,7 +1,9 @@
 """Drains of hosts, zones and members, and the restart grace."""
 
+import cProfile
 from collections import Counter
 from random import Random
+from urllib.parse import quote
 
 import pytest
 import trio
@@ -181,3 +183,36 @@ async def test_a_packed_instance_is_drained_by_host_name_or_ip(autojump_clock, h
         await trio.sleep(1)
         await ask(a, "PUT", f"/v1/drains?host={host}&force=true", {})
         await until(lambda: b.services()[0].statuses == {"OUT_OF_SERVICE": 1}, 1)
+
+
+async def test_the_drain_of_an_instance_costs_the_same_beside_many_others(autojump_clock):
+    async def calls_beside(others):
+        async with open_town() as town:
+            peer = await town.start(1)
+            for number in range(others):
+                peer.register("other", id=f"i{number}", port=80)
+            for port in 80, 81:
+                peer.register("web", id=str(port), port=port)
+            await trio.sleep(1)
+            with cProfile.Profile() as profile:
+                for method, status in ("PUT", "OUT_OF_SERVICE"), ("DELETE", "UP"):
+                    await ask(peer, method, "/v1/drains?instance=web/80", {})
+                    await trio.sleep(0.1)
+                    assert next(peer.peek("web")).status == status
+            return sum(entry.callcount for entry in profile.getstats())
+
+    await calls_beside(1)  # it imports modules, and fills caches
+    assert await calls_beside(100) < 1.2 * await calls_beside(1)
+
+
+@pytest.mark.parametrize("id", ["caf\u00e9", "cafe\u0301"], ids=["NFC", "NFD"])
+async def test_the_drain_of_an_instance_covers_any_spelling(autojump_clock, id):
+    async with open_town() as town:
+        peers = await town.start_many(2)
+        peers[0].register("web", id=id, port=80)
+        target = f"/v1/drains?instance={quote(f'web/{id}')}"
+        await trio.sleep(1)
+        assert (await ask(peers[1], "PUT", f"{target}&force=true", {})).json["instances"] == 1
+        await until(lambda: all_see(peers, "web"), 1)
+        await ask(peers[1], "DELETE", target)
+        await until(lambda: all(peer.lookup("web") for peer in peers), 1)

@@ -179,7 +179,8 @@ def test_drains_cover_and_count_the_instances_of_their_locations(seed):
         (drained.discard if is_deleted else drained.add)(selector)
         if is_change:
             assert {drain.instances for drain in drains.current()} <= {None}
-        assert (drains.deadline, drains.take_change()) == (0 if is_change else inf, is_change)
+        assert drains.deadline == (0 if is_change else inf)
+        assert [*drains.take_changes()] == [selector] * is_change
         subject = "orders", rng.choice("xyz")
         location = {"address": rng.choice(["10.9.0.1", "db"]), "zone": rng.choice(["z1", None])}
         item = record(held_since=rng.choice([0, 0, 1]), **location)

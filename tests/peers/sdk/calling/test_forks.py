@@ -11,9 +11,14 @@ pytestmark = [pytest.mark.processes, pytest.mark.extras]
 
 
 @pytest.fixture(scope="module")
-def http():
+def seed():
     with run_in_thread(PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0")) as peer:
-        yield format_address(peer.http_address)
+        yield peer
+
+
+@pytest.fixture
+def http(seed):
+    return format_address(seed.http_address)
 
 
 FIRST_USES = """
@@ -163,3 +168,28 @@ os._exit(child and bool(os.waitpid(child, 0)[1]))
 
 def test_under_gevent_both_processes_get_all_broadcasts_and_print_nothing(http):
     assert run_program("-W", "ignore", "-c", GEVENT, http) == ""
+
+
+KEPT_KEYS = """
+import os, sys
+from flask import Flask
+from gossamer import PeerConfig
+from gossamer.client import Client, attach
+from gossamer.contrib.flask import register
+from real.processes import eventually
+
+http, kind, seed = sys.argv[1:]
+config = attach(http) if kind == "attached" else PeerConfig(bind="127.0.0.1:0", join=[seed])
+flags = register(Flask("shop"), config, "shop", port=1).kv
+assert flags.get(kind) is None
+if (child := os.fork()) == 0:
+    Client(http).kv.put(kind, "on", durable=False)
+    eventually(lambda: flags.get(kind) is not None, 20)
+    os._exit(0)
+assert os.waitpid(child, 0)[1] == 0
+"""
+
+
+@pytest.mark.parametrize("kind", ["embedded", "attached"])
+def test_a_store_that_was_kept_before_a_fork_shows_later_writes(seed, http, kind):
+    run_program("-c", KEPT_KEYS, http, kind, format_address(seed.address))

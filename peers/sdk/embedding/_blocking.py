@@ -238,6 +238,9 @@ class ThreadedPeer(PeerMethods, BlockingProxy, Handle):
         wait([reached], timeout)
         reached.cancel()
 
+    def _when_over(self, callback: Callable[[], None]) -> None:
+        self._target._life.when_over(callback)
+
     def _vacant_seed_port(self) -> int | None:
         return self._bridge.call(self._target._gossip.siblings.vacant_seed_port)
 

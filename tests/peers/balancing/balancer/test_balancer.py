@@ -103,7 +103,6 @@ def test_a_forked_process_begins_anew() -> None:
     program = """
 import os, sys, threading, warnings
 from samples.balanced import Shown, instance
-from gossamer import ThreadedPeer
 from gossamer.asyncio import open_peer
 from gossamer.balance import Balancer
 warnings.simplefilter("ignore")

@@ -289,7 +289,6 @@ import asyncio, os, sys, aiohttp, httpx, requests
 from gossamer import PeerConfig, start_peer
 from gossamer.balance import Balancer
 from gossamer.contrib.aiohttp import connector
-from gossamer.peers.balancing.hooks import hooks_of
 from gossamer.contrib.httpx import transport
 from gossamer.contrib.requests import session
 

@@ -5,7 +5,8 @@ Plumtree (Leitao, Pereira, Rodrigues 2007) also backs a tree with gossip, but bu
 messages. Here each peer computes an update's tree from its list of members.
 
 A peer that learns of an update sends it to its children in the update's tree.
-It does so with its next output, or, if it has just sent others, after at most `gather` seconds.
+It does so with its next output, or, if it has just sent others, after a pause of `gather` seconds.
+The pause grows while updates keep arriving, unless it gathers only a few changes of records.
 
 A burst of updates would need a datagram per update and child.
 So the peer sends the whole burst to a few random members instead, in full datagrams.
@@ -137,6 +138,9 @@ _LARGE_FANOUT = 2
 STORM = 128
 # The longest pause between flushes, as a multiple of `gather`.
 LONGEST_PAUSE = 8
+# As a multiple of `gather`. Changes that are further apart on average seldom share a datagram, so a
+# longer pause would only delay them.
+_SPARSE = 1.5
 # Datagrams to one member per flush.
 _FLUSH_DATAGRAMS = 8
 # In bytes. Smaller updates fit into the smallest datagram of a peer with the longest name.
@@ -206,6 +210,7 @@ class Broadcaster(Component):
         """When new updates were last sent."""
         self._activity = Activity(context.config.gossip_interval)
         self._pause = context.config.gather
+        self._has_flood = False
         # The number of living members to which the limits of the lanes belong.
         self._adapted_to = 0
         self.narrow: frozenset[Address] = frozenset()
@@ -237,9 +242,8 @@ class Broadcaster(Component):
         return len(self._membership.queue) >= STORM
 
     def is_flooded(self, now: float) -> bool:
-        """Whether updates arrive so fast that the pause between flushes is at its maximum."""
-        longest = LONGEST_PAUSE * self._config.gather
-        return self._pause >= longest and now - self.flushed_at <= 2 * longest
+        """Whether updates have driven the pause to its maximum, and left no such gap since."""
+        return self._has_flood and now - self.flushed_at <= 2 * LONGEST_PAUSE * self._config.gather
 
     def queue(self, kind: RumorClass) -> RumorQueue:
         """Return the waiting rumors of a class."""
@@ -319,21 +323,27 @@ class Broadcaster(Component):
 
     def _schedule_flush(self, now: float) -> None:
         gather = self._config.gather
+        longest = LONGEST_PAUSE * gather
         self.flush_at = max(now, self.flushed_at + self._pause)
         if self.flush_at > now:
             # Updates keep arriving, so double the pause; a quiet moment resets it.
-            self._pause = min(2 * self._pause, LONGEST_PAUSE * gather)
+            self._pause = min(2 * self._pause, longest)
             self._timers.at(self.flush_at, self.flush)
         else:
             self._pause = gather
+        flood_goes_on = self._has_flood and now < self.flushed_at + longest
+        self._has_flood = flood_goes_on or self._pause >= longest
 
     def flush(self, now: float) -> None:
         """Send all new updates: each along its tree, or a burst together."""
         if self.flush_at == inf:
             return
         self.flush_at = inf
-        self.flushed_at = now
         fresh = list(self._fresh.values())
+        are_sparse = now - self.flushed_at > _SPARSE * self._config.gather * len(fresh)
+        if are_sparse and all(lane is self._registry for lane, _ in fresh):
+            self._pause = self._config.gather
+        self.flushed_at = now
         self._fresh.clear()
         self._fresh_unknown = 0
         if self.by_zones:

@@ -9,8 +9,8 @@ from virtual.steady_stream import Scenario, Stream
 pytestmark = pytest.mark.long
 
 HOPS = 3
-# In seconds: the longest time for which a peer gathers updates.
-PAUSE = 0.04
+# In seconds: the shortest and the longest time for which a peer gathers updates.
+FIRST_PAUSE, PAUSE = 0.005, 0.04
 
 
 @pytest.mark.parametrize("seed", sampled(range(5), in_ci=[0]))
@@ -34,3 +34,13 @@ def test_syncs_delay_no_change_of_a_steady_writer(seed):
     stream.write_for(1)
     assert any(peer.gossip.statistics()["exchanges_repair"] for peer in stream.mesh)
     assert max(stream.reached_all_at(owner, version) - at for owner, version, at in changes) < 0.6
+
+
+@pytest.mark.parametrize("seed", sampled(range(5), in_ci=[0]))
+def test_most_sparse_changes_wait_for_no_timer(seed):
+    stream = Stream(Scenario(25, 25, 50), seed)
+    stream.write_for(1)
+    changes = stream.write_for(4)
+    stream.write_for(1)
+    delays = [stream.reached_all_at(owner, version) - at for owner, version, at in changes]
+    assert median(delays) < FIRST_PAUSE

@@ -391,6 +391,45 @@ def test_updates_that_pour_in_are_gathered_longer_each_time() -> None:
     assert bench.sent()
 
 
+def _stream(bench: Bench, kind: RumorClass, gap: float, seconds: float) -> None:
+    make = _members_rumor if kind is MEMBERSHIP else _records_rumor
+    for number in range(round(seconds / gap)):
+        bench.inside.broadcaster.broadcast(kind, (gap, number), make(number), "p1", "", bench.now)
+        bench.run(gap)
+
+
+@pytest.mark.parametrize(
+    ("kind", "gap", "waits"),
+    [(REGISTRY, 0.02, False), (REGISTRY, 0.009, False), (REGISTRY, 0.006, True),
+     (MEMBERSHIP, 0.02, True)],
+    ids=["sparse", "just-sparse", "dense", "members"],
+)  # fmt: skip
+def test_only_sparse_changes_end_the_longest_pause(kind, gap, waits) -> None:
+    bench = Bench()
+    bench.meet("a", "b")
+    bench.run(1.0)
+    _stream(bench, kind, 0.001, 0.2)
+    _stream(bench, kind, gap, 0.2)
+    bench.inside.broadcaster.broadcast(kind, "last", _records_rumor(0), "p1", "", bench.now)
+    assert (bench.inside.broadcaster.flush_at > bench.now) == waits
+
+
+@pytest.mark.parametrize(
+    ("gaps", "is_flooded"),
+    [([0.001], True), ([0.01], False), ([0.001, 0.01], True), ([0.001, 0.06], False),
+     ([0.001, 0.06, 0.01], False)],
+)  # fmt: skip
+def test_a_flood_begins_with_the_longest_pause_and_ends_with_such_a_gap(gaps, is_flooded) -> None:
+    bench = Bench()
+    bench.meet("a", "b")
+    bench.run(1.0)
+    for gap in gaps:
+        _stream(bench, REGISTRY, gap, 0.3)
+    assert bench.inside.broadcaster.is_flooded(bench.now) == is_flooded
+    bench.run(0.15)
+    assert not bench.inside.broadcaster.is_flooded(bench.now)
+
+
 def test_a_suspicion_among_many_waits_for_rounds() -> None:
     """The first seven suspicions are sent immediately, further ones with the next rounds."""
     bench = Bench()

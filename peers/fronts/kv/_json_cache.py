@@ -1,25 +1,22 @@
 """Lists of keys and values as JSON, encoded once for equal requests.
 
 A long list is encoded in slices, so that the peer can do other work meanwhile; it shows the state
-of one moment.
+of one moment. After a change, only the new values are encoded.
 """
 
 from collections.abc import Callable, Generator, Iterable
 from dataclasses import dataclass
 from functools import lru_cache, partial
-from io import BytesIO
 from typing import NamedTuple
 
 import trio
 
 from gossamer.peers.model import KeyValue
-from gossamer.peers.model.api import KeyValueAccess
-from gossamer.peers.system.http import ResponseCache, encode_json
+from gossamer.peers.model.api import KeyEntry, KeyListing, entry_of
+from gossamer.peers.system.http import JsonArray, ResponseCache, encode_array, encode_json
 
 # Bytes that are encoded in one slice, which takes 1 to 3 ms.
 SLICE_BYTES = 128 * 1024
-# The effort for each value beside its bytes.
-_EACH = 1024
 # Changes whose event is cached: clients that follow the same keys get it shortly after each other.
 _EVENTS = 16
 
@@ -44,20 +41,25 @@ class EncodedList:
     """An encoded list."""
 
     index: int
-    body: bytes
+    array: JsonArray
     since: float
     """When it was begun."""
 
     @property
+    def body(self) -> bytes:
+        """Its JSON."""
+        return self.array.body
+
+    @property
     def size(self) -> int:
         """The bytes that it takes."""
-        return len(self.body)
+        return self.array.size
 
 
 class ListCache:
     """A cache of encoded lists."""
 
-    def __init__(self, kv: KeyValueAccess) -> None:
+    def __init__(self, kv: KeyListing) -> None:
         self._kv = kv
         self._shared = ResponseCache[ListQuery, EncodedList]()
 
@@ -88,22 +90,26 @@ class ListCache:
             names: Iterable[str] = self._kv.keys(question.path, region=question.region)
             if not question.recurse:
                 names = dict.fromkeys(_up_to_slash(name, begin) for name in names)
-            return EncodedList(index, encode_json({"keys": list(names)}), now)
-        # It grows in place: a copy of a full store would stop the loop.
-        body = BytesIO()
-        body.write(b'{"items":[')
-        effort, comma = 0, b""
-        kv, path, region = self._kv, question.path, question.region
-        for each in kv.each_conflict(path) if question.conflicts else kv.each(path, region=region):
-            effort += _EACH
-            if question.recurse or "/" not in each.key[begin:]:
-                effort += body.write(comma + encode_json(each.to_json()))
-                comma = b","
-            if effort > SLICE_BYTES:
-                effort = 0
-                yield
-        body.write(b"]}")
-        return EncodedList(index, body.getvalue(), now)
+            return EncodedList(index, JsonArray(encode_json({"keys": list(names)}), {}), now)
+        entries = self._entries(question)
+        if not question.recurse:
+            entries = (each for each in entries if "/" not in each[0][0][begin:])
+        earlier = self._shared.last(question)
+        array = yield from encode_array(
+            entries,
+            lambda version, load: load(version[0]).to_json(),
+            earlier.array if earlier else None,
+            slice_bytes=SLICE_BYTES,
+            around=(b'{"items":[', b"]}"),
+        )
+        return EncodedList(index, array, now)
+
+    def _entries(self, question: ListQuery) -> Iterable[KeyEntry]:
+        if question.conflicts:
+            return map(entry_of, self._kv.each_conflict(question.path))
+        if question.region is not None:
+            return map(entry_of, self._kv.each(question.path, region=question.region))
+        return self._kv._entries(question.path)
 
 
 @lru_cache(maxsize=_EVENTS)

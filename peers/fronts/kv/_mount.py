@@ -31,7 +31,7 @@ from gossamer.peers.model import (
     read_duration,
     read_region,
 )
-from gossamer.peers.model.api import Catalog, KeyValueAccess, compose, expect_stamp
+from gossamer.peers.model.api import Catalog, KeyListing, compose, expect_stamp
 from gossamer.peers.system.http import (
     OWN_REGION,
     SECURING,
@@ -169,7 +169,7 @@ class KeyValueMount:
         body_bytes=KV_VALUE_BYTES,
     )
 
-    def __init__(self, kv: KeyValueAccess, group_commit: GroupCommit | None = None) -> None:
+    def __init__(self, kv: KeyListing, group_commit: GroupCommit | None = None) -> None:
         """Without the peer's `group_commit`, each item of a batch has its own commit."""
         self._kv = kv
         self._group_commit = group_commit or GroupCommit(lambda: None)

@@ -22,7 +22,15 @@ from gossamer.gossip import (
 )
 
 from ._expected import CAS_WITHIN as CAS_WITHIN, Expected as Expected, expect_stamp as expect_stamp
-from ._key_value_access import ChangedKeys as ChangedKeys, KeyValueAccess as KeyValueAccess
+from ._key_value_access import (
+    ChangedKeys as ChangedKeys,
+    KeyEntry as KeyEntry,
+    KeyListing as KeyListing,
+    KeyValueAccess as KeyValueAccess,
+    LoadValue as LoadValue,
+    ValueVersion as ValueVersion,
+    entry_of as entry_of,
+)
 from ._keyword_arguments import (
     CasFields as CasFields,
     DeregisterFields as DeregisterFields,

@@ -1,6 +1,6 @@
 """The protocols through which interfaces read and change keys and values."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Protocol, Self, Unpack
 
 from gossamer.peers.model import (
@@ -144,3 +144,24 @@ class KeyValueAccess(Protocol):
         Raises `Unavailable` when the peer stops.
         """
         ...
+
+
+ValueVersion = tuple[str, str, float | None]
+"""A key, its stamp and its expiry in any unit; a step of the clocks can change the last alone."""
+LoadValue = Callable[[str], KeyValue]
+"""Takes the key, and returns its value in that version."""
+KeyEntry = tuple[ValueVersion, LoadValue]
+"""A value that is not loaded yet; plain tuples, since each list makes thousands."""
+
+
+class KeyListing(KeyValueAccess, Protocol):
+    """The store of a member, with what fronts need for long lists."""
+
+    def _entries(self, prefix: str) -> list[KeyEntry]:
+        """Return an entry for each value that `each` would yield now; it has no `reasons`."""
+        ...
+
+
+def entry_of(found: KeyValue) -> KeyEntry:
+    """Return the entry of a value that is loaded already."""
+    return (found.key, found.stamp, found.expires_at), lambda _: found

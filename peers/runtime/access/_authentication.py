@@ -14,7 +14,7 @@ from urllib.parse import unquote_to_bytes
 import trio
 
 from gossamer.peers.model import Registration
-from gossamer.peers.model.api import Catalog, KeyValueAccess, Operator
+from gossamer.peers.model.api import Catalog, KeyListing, Operator
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.system.http import (
     EVERYTHING,
@@ -163,9 +163,9 @@ class Authenticator:
         """Return the peer's operations for its operators, checked and logged in the same way."""
         return cast(Operator, GuardedOperator(operator))
 
-    def guard_keys(self, kv: KeyValueAccess) -> KeyValueAccess:
+    def guard_keys(self, kv: KeyListing) -> KeyListing:
         """Return the key-value store, checked and logged in the same way."""
-        return cast(KeyValueAccess, GuardedKeyValues(kv))
+        return cast(KeyListing, GuardedKeyValues(kv))
 
     def reload(self) -> None:
         """Read the files again; a damaged one changes nothing, and is named in the log."""

@@ -43,6 +43,7 @@ from gossamer.peers.model.api import (
     PEER,
     Catalog,
     HistoryWatch,
+    KeyEntry,
     KeyValueAccess,
     LookupWatch,
     Operation,
@@ -51,6 +52,7 @@ from gossamer.peers.model.api import (
     Runs,
     Scope,
     WatchOf,
+    entry_of,
 )
 from gossamer.peers.system.http import (
     EVERYTHING,
@@ -413,6 +415,14 @@ class GuardedKeyValues(Guarded):
         """As the store's; it needs no scope, and each read asks for it."""
         index: int = self._target.index
         return index
+
+    def _entries(self, prefix: str) -> list[KeyEntry]:
+        """As `KeyListing._entries`."""
+        if one_name(prefix).startswith(RULE_KEYS):  # the values decide who may see them
+            return list(map(entry_of, self.each(prefix)))
+        self._require(current_caller(), KEY_VALUES["each"].scope or "", {"prefix": prefix})
+        entries: list[KeyEntry] = self._target._entries(prefix)
+        return entries
 
     def _require(self, caller: Caller, scope: str, given: Mapping[str, Any]) -> None:
         if scope.startswith("kv:write:"):

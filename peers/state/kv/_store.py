@@ -92,6 +92,11 @@ class KeyValueStore:
         """Yield the present values of the keys that begin with a prefix, in order."""
         return self._keyspace.values(prefix)
 
+    def entries(self, prefix: str) -> "list[KeyEntry]":
+        """Return an entry for each value of `items`, without loading it."""
+        present = self._keyspace.present(prefix)
+        return [((name, write.id, write.ends_ms), write.show) for name, write in present]
+
     def state(self, key: str) -> KeyValue:
         """Return the value of a key, or its deletion."""
         # A watch must report the end of one spelling, also while another one has a value.

@@ -23,6 +23,7 @@ from ._handler_tools import (
     required_tag as required_tag,
     translating as translating,
 )
+from ._json_array import JsonArray as JsonArray, encode_array as encode_array
 from ._limits import CHANGES as CHANGES, FairScheduler as FairScheduler, HttpLimits as HttpLimits
 from ._messages import (
     Answer as Answer,

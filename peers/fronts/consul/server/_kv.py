@@ -8,14 +8,11 @@ All interfaces, exports and earlier versions can read and delete such a key.
 """
 
 from base64 import b64encode
-from collections.abc import Callable, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Generator, Sequence
 from functools import partial
 from itertools import takewhile
 from typing import NamedTuple
 from zlib import crc32
-
-import trio
 
 from gossamer.peers.fronts.consul.codec import flags_of, shown_key, stored_key, value_type
 from gossamer.peers.model import (
@@ -28,16 +25,19 @@ from gossamer.peers.model import (
     names_drains,
     one_name,
 )
-from gossamer.peers.model.api import BoundedMap, Catalog, Expected, KeyValueAccess
+from gossamer.peers.model.api import BoundedMap, Catalog, Expected, KeyListing
 from gossamer.peers.system.http import (
     Answer,
     Headers,
     HttpError,
+    JsonArray,
     Pending,
     Query,
     Request,
     Response,
+    ResponseCache,
     current_caller,
+    encode_array,
     encode_json,
     json_response,
 )
@@ -68,11 +68,8 @@ _INERT: Headers = (
 )
 # Bytes of values that are encoded in one slice, which takes 1 to 3 ms.
 _SLICE_BYTES = 512 * 1024
-_EACH = 4096
-# Lists are kept until the store changes, since many clients ask for the same ones.
-_KEPT_LISTS = 8
-_KEPT_BYTES = 1024 * 1024
-_KEPT_EACH = 400
+# Lists are kept, since many clients ask for the same ones, and a change leaves most values alone.
+_KEPT_BYTES = 16 * 1024 * 1024
 _KEPT_CREATED = 4096
 
 DeleteUnseen = Callable[[str, str | None], object]
@@ -80,12 +77,36 @@ DeleteUnseen = Callable[[str, str | None], object]
 
 
 class _Values(NamedTuple):
-    """The values that a request asks for."""
+    """The value that a request asks for, if the key has one."""
 
     values: Sequence[KeyValue]
     version: Version
     seen: int
     """The index of the store before they were read."""
+
+
+class _ListQuery(NamedTuple):
+    """The content of a list."""
+
+    prefix: str
+    names_only: bool
+    separator: str
+    reader: object
+    """The scopes of the caller, for a list whose content depends on them."""
+
+
+class _List(NamedTuple):
+    """An encoded list; it has no array if no key has the prefix."""
+
+    array: JsonArray | None
+    version: Version
+    seen: int
+    """The index of the store before it was read."""
+
+    @property
+    def size(self) -> int:
+        """The bytes that it takes."""
+        return self.array.size if self.array else 0
 
 
 class KvHandlers:
@@ -94,7 +115,7 @@ class KvHandlers:
     def __init__(
         self,
         catalog: Catalog,
-        kv: KeyValueAccess,
+        kv: KeyListing,
         delete_unseen: DeleteUnseen | None,
         *,
         small_indexes: bool,
@@ -104,7 +125,7 @@ class KvHandlers:
         self._delete_unseen = delete_unseen
         self._shown_index = small_index if small_indexes else modify_index
         self._indexes = Indexes(lambda: catalog.condition().time)
-        self._lists = BoundedMap[tuple[str, bool], _Values](_KEPT_LISTS)
+        self._lists = ResponseCache[_ListQuery, _List](size=_KEPT_BYTES)
         # The `CreateIndex` by key and stamp; the history of a key is slow to read.
         self._created = BoundedMap[tuple[str, str], int](_KEPT_CREATED)
 
@@ -156,48 +177,49 @@ class KvHandlers:
             return Response(200, found.values[0].value, TEXT_TYPE.encode(), (*headers, *_INERT))
         return json_response([self._show(found.values[0])], headers=headers)
 
-    async def _find_all(self, prefix: str, *, names_only: bool) -> _Values:
-        seen, values, checksum, effort = self._kv.index, [], 0, 0
-        kept = self._lists.get((prefix, names_only))
-        if kept is not None and kept.seen == seen:
-            return kept
-        for each in self._kv.each(prefix):
-            if _is_below(each.key, prefix):
-                checksum = crc32(f"{each.stamp}{each.key}".encode("utf-8", "replace"), checksum)
-                is_large = names_only and len(each.value) > _EACH
-                values.append(replace(each, value=b"") if is_large else each)
-            effort += len(each.value) + _EACH
-            if effort > _SLICE_BYTES:
-                effort = 0
-                await trio.lowlevel.checkpoint()
-        values.sort(key=lambda each: shown_key(each.key))
-        found = _Values(values, self._indexes.of_list(prefix, checksum), seen)
-        is_small = sum(len(each.value) + _KEPT_EACH for each in values) <= _KEPT_BYTES
-        # Of traffic rules, each caller may see others.
-        if is_small and not one_name(prefix).startswith(RULE_KEYS):
-            self._lists.keep((prefix, names_only), found)
-        return found
-
     async def _list(self, prefix: str, query: Query, given: int | None, wait: float) -> Response:
-        read = partial(self._find_all, prefix, names_only=read_flag(query, "keys"))
+        names_only = read_flag(query, "keys")
+        separator = query.get("separator", "") if names_only else ""
+        # Of traffic rules, each caller may see others.
+        reader = current_caller().scopes if one_name(prefix).startswith(RULE_KEYS) else None
+        question = _ListQuery(prefix, names_only, separator, reader)
+
+        async def read() -> _List:
+            seen = self._kv.index
+            encode = partial(self._encode, question)
+            return await self._lists.wait(question, lambda kept: kept.seen >= seen, encode)
+
         found, index = await self._indexes.wait(
             read, lambda known: self._kv.changed(prefix, known.seen), given, wait
         )
         headers = show_index(index)
-        if not found.values:
+        if found.array is None:
             return _missing(self._catalog, headers)
-        if read_flag(query, "keys"):
-            names = [shown_key(each.key) for each in found.values]
-            folded = _fold(names, prefix, query.get("separator", ""))
-            return json_response(list(dict.fromkeys(folded)), headers=headers)
-        pieces, effort = [], 0
-        for each in found.values:
-            pieces.append(encode_json(self._show(each)))
-            effort += len(each.value) + _EACH
-            if effort > _SLICE_BYTES:
-                effort = 0
-                await trio.lowlevel.checkpoint()
-        return Response(200, b"[%b]" % b",".join(pieces), headers=headers)
+        return Response(200, found.array.body, headers=headers)
+
+    def _encode(self, question: _ListQuery) -> Generator[None, None, _List]:
+        seen, prefix = self._kv.index, question.prefix
+        by_name, stamps = {}, []
+        for entry in self._kv._entries(prefix):
+            key, stamp, _ = entry[0]
+            if (name := shown_key(key)) == key or _is_below(key, prefix):
+                by_name[name] = entry
+                stamps.append(stamp + key)
+        version = self._indexes.of_list(prefix, crc32("".join(stamps).encode("utf-8", "replace")))
+        names = sorted(by_name)
+        if not names:
+            return _List(None, version, seen)
+        if question.names_only:
+            body = encode_json(_fold(names, prefix, question.separator))
+            return _List(JsonArray(body, {}), version, seen)
+        earlier = self._lists.last(question)
+        array = yield from encode_array(
+            map(by_name.__getitem__, names),
+            lambda of_value, load: self._show(load(of_value[0])),
+            earlier.array if earlier else None,
+            slice_bytes=_SLICE_BYTES,
+        )
+        return _List(array, version, seen)
 
     def _show(self, entry: KeyValue) -> dict[str, object]:
         return {
@@ -316,8 +338,9 @@ def _missing(catalog: Catalog, headers: Headers) -> Response:
 
 
 def _fold(names: Sequence[str], prefix: str, separator: str) -> Sequence[str]:
-    """Return names, each up to the first separator behind the prefix."""
+    """Return names, each up to the first separator behind the prefix, without repeats."""
     if not separator:
         return names
     ends = [(name, name.find(separator, len(prefix))) for name in names]
-    return [name if end < 0 else name[: end + len(separator)] for name, end in ends]
+    folded = [name if end < 0 else name[: end + len(separator)] for name, end in ends]
+    return list(dict.fromkeys(folded))

@@ -25,7 +25,7 @@ from gossamer.peers.model import (
     format_address,
     full_name,
 )
-from gossamer.peers.model.api import Catalog, KeyValueAccess, Metric, Reading, Settings
+from gossamer.peers.model.api import Catalog, KeyListing, Metric, Reading, Settings
 from gossamer.peers.system.http import (
     Answer,
     Handler,
@@ -168,7 +168,7 @@ class ConsulMount:
 
     def __init__(
         self,
-        kv: KeyValueAccess,
+        kv: KeyListing,
         maintenance: Maintenance,
         *,
         peer: str,

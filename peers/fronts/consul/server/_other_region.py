@@ -13,7 +13,7 @@ from typing import Any, cast
 import trio
 
 from gossamer.peers.model import Instance, KeyValue, split_name
-from gossamer.peers.model.api import KeyValueAccess, NameWatch
+from gossamer.peers.model.api import KeyEntry, KeyListing, KeyValueAccess, NameWatch, entry_of
 from gossamer.peers.system.http import Answer, Pending, Response
 
 from ._catalog import LAST_CONTACT, CatalogHandlers
@@ -49,7 +49,7 @@ class OtherRegion:
         self.lists = CatalogHandlers(exports, self._cache, "")
         self._keys = _ExportedKeys(registry, kv, name)
         self.keys = KvHandlers(
-            exports, cast(KeyValueAccess, self._keys), None, small_indexes=small_indexes
+            exports, cast(KeyListing, self._keys), None, small_indexes=small_indexes
         )
         self._following = trio.CancelScope()
         self._states = registry.watch_regions()
@@ -142,7 +142,7 @@ class _ExportedKeys:
 
     def __init__(self, registry: OwnRegistry, kv: KeyValueAccess, region: str) -> None:
         self.get = partial(kv.get, region=region)
-        self.each = partial(kv.each, region=region)
+        self._each = partial(kv.each, region=region)
         self.index = 0
         self._changed = trio.Event()
         self.close = registry._subscribe("", region, self._note).close
@@ -151,6 +151,9 @@ class _ExportedKeys:
         self.index += 1
         self._changed.set()
         self._changed = trio.Event()
+
+    def _entries(self, prefix: str) -> list[KeyEntry]:
+        return list(map(entry_of, self._each(prefix)))
 
     def history(self, _: str) -> tuple[KeyValue, ...]:
         return ()

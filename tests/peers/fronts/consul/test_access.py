@@ -10,6 +10,7 @@ from virtual.whole_peers import Town
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.runtime.access import Authenticator
 
+RULES = "gossamer/traffic/"
 TOKENS = """
 [writer]
 token = "wwwwwwwwwwwwwwwwwwwwwwww"
@@ -99,3 +100,25 @@ async def test_a_wrong_request_changes_nothing(
     assert reply.body
     assert b"\n" not in reply.body
     assert (peer.index(None), peer.kv.index) == before
+
+
+@pytest.mark.parametrize("form", ["recurse", "keys"])
+async def test_a_kept_list_is_only_for_those_who_may_read_all_of_it(
+    town, tmp_path, form, autojump_clock
+):
+    file = tmp_path / "tokens"
+    file.write_text(f'{TOKENS}[admin]\ntoken = "{"a" * 24}"\nscopes = ["read", "kv:read:*"]\n')
+    file.chmod(0o600)
+    peer = await town.start(1)
+    peer.kv.put_all({"secret/a": "x", f"{RULES}web": "retries = 5", f"{RULES}secret": "x"})
+    access = Authenticator(PeerConfig(name="p1", http_token_file=file))
+    async with open_client(peer, access) as client:
+
+        async def count(prefix, letter):
+            reply = await client.get(f"kv/{prefix}?{form}", X_Consul_Token=letter * 24)
+            return len(reply.json) if reply.status == 200 else reply.status
+
+        for value in ("1", "2"):
+            peer.kv.put("other", value)
+            assert [await count("secret/", letter) for letter in "aw"] == [1, 403]
+            assert [await count(RULES, letter) for letter in "awa"] == [2, 1, 2]

@@ -12,8 +12,8 @@ from typing import NamedTuple
 import trio
 
 from gossamer.peers.model import KeyValue
-from gossamer.peers.model.api import KeyEntry, KeyListing, entry_of
-from gossamer.peers.system.http import JsonArray, ResponseCache, encode_array, encode_json
+from gossamer.peers.model.api import KeyListing, StoredValue, as_stored
+from gossamer.peers.system.http import JsonArray, ResponseCache, encode_json, encode_values
 
 # Bytes that are encoded in one slice, which takes 1 to 3 ms.
 SLICE_BYTES = 128 * 1024
@@ -91,25 +91,25 @@ class ListCache:
             if not question.recurse:
                 names = dict.fromkeys(_up_to_slash(name, begin) for name in names)
             return EncodedList(index, JsonArray(encode_json({"keys": list(names)}), {}), now)
-        entries = self._entries(question)
+        values = self._values(question)
         if not question.recurse:
-            entries = (each for each in entries if "/" not in each[0][0][begin:])
+            values = ((key, each) for key, each in values if "/" not in key[begin:])
         earlier = self._shared.last(question)
-        array = yield from encode_array(
-            entries,
-            lambda version, load: load(version[0]).to_json(),
+        array = yield from encode_values(
+            values,
+            KeyValue.to_json,
             earlier.array if earlier else None,
             slice_bytes=SLICE_BYTES,
             around=(b'{"items":[', b"]}"),
         )
         return EncodedList(index, array, now)
 
-    def _entries(self, question: ListQuery) -> Iterable[KeyEntry]:
+    def _values(self, question: ListQuery) -> Iterable[tuple[str, StoredValue]]:
         if question.conflicts:
-            return map(entry_of, self._kv.each_conflict(question.path))
+            return as_stored(self._kv.each_conflict(question.path))
         if question.region is not None:
-            return map(entry_of, self._kv.each(question.path, region=question.region))
-        return self._kv._entries(question.path)
+            return as_stored(self._kv.each(question.path, region=question.region))
+        return self._kv._stored(question.path).items()
 
 
 @lru_cache(maxsize=_EVENTS)

@@ -24,12 +24,10 @@ from gossamer.gossip import (
 from ._expected import CAS_WITHIN as CAS_WITHIN, Expected as Expected, expect_stamp as expect_stamp
 from ._key_value_access import (
     ChangedKeys as ChangedKeys,
-    KeyEntry as KeyEntry,
     KeyListing as KeyListing,
     KeyValueAccess as KeyValueAccess,
-    LoadValue as LoadValue,
-    ValueVersion as ValueVersion,
-    entry_of as entry_of,
+    StoredValue as StoredValue,
+    as_stored as as_stored,
 )
 from ._keyword_arguments import (
     CasFields as CasFields,

@@ -1,7 +1,7 @@
 """The protocols through which interfaces read and change keys and values."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Protocol, Self, Unpack
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple, Protocol, Self, Unpack
 
 from gossamer.peers.model import (
     KeyValue,
@@ -146,22 +146,39 @@ class KeyValueAccess(Protocol):
         ...
 
 
-ValueVersion = tuple[str, str, float | None]
-"""A key, its stamp and its expiry in any unit; a step of the clocks can change the last alone."""
-LoadValue = Callable[[str], KeyValue]
-"""Takes the key, and returns its value in that version."""
-KeyEntry = tuple[ValueVersion, LoadValue]
-"""A value that is not loaded yet; plain tuples, since each list makes thousands."""
+class StoredValue(Protocol):
+    """A value that need not be loaded yet."""
+
+    @property
+    def id(self) -> str:
+        """Its stamp."""
+
+    @property
+    def ends_ms(self) -> float | None:
+        """When it expires; a step of the clocks can change that without a new stamp."""
+
+    def show(self, key: str, /) -> KeyValue:
+        """Load it."""
 
 
 class KeyListing(KeyValueAccess, Protocol):
     """The store of a member, with what fronts need for long lists."""
 
-    def _entries(self, prefix: str) -> list[KeyEntry]:
-        """Return an entry for each value that `each` would yield now; it has no `reasons`."""
+    def _stored(self, prefix: str) -> Mapping[str, StoredValue]:
+        """Return the values that `each` would yield now, by key; they have no `reasons`."""
         ...
 
 
-def entry_of(found: KeyValue) -> KeyEntry:
-    """Return the entry of a value that is loaded already."""
-    return (found.key, found.stamp, found.expires_at), lambda _: found
+class _Loaded(NamedTuple):
+    id: str
+    ends_ms: float | None
+    found: KeyValue
+
+    def show(self, _key: str) -> KeyValue:
+        return self.found
+
+
+def as_stored(values: Iterable[KeyValue]) -> Iterator[tuple[str, StoredValue]]:
+    """Yield values that are loaded already, with their keys."""
+    for found in values:
+        yield found.key, _Loaded(found.stamp, found.expires_at and 1000 * found.expires_at, found)

@@ -43,7 +43,6 @@ from gossamer.peers.model.api import (
     PEER,
     Catalog,
     HistoryWatch,
-    KeyEntry,
     KeyValueAccess,
     LookupWatch,
     Operation,
@@ -51,8 +50,9 @@ from gossamer.peers.model.api import (
     Operator,
     Runs,
     Scope,
+    StoredValue,
     WatchOf,
-    entry_of,
+    as_stored,
 )
 from gossamer.peers.system.http import (
     EVERYTHING,
@@ -416,13 +416,13 @@ class GuardedKeyValues(Guarded):
         index: int = self._target.index
         return index
 
-    def _entries(self, prefix: str) -> list[KeyEntry]:
-        """As `KeyListing._entries`."""
+    def _stored(self, prefix: str) -> Mapping[str, StoredValue]:
+        """As `KeyListing._stored`."""
         if one_name(prefix).startswith(RULE_KEYS):  # the values decide who may see them
-            return list(map(entry_of, self.each(prefix)))
+            return dict(as_stored(self.each(prefix)))
         self._require(current_caller(), KEY_VALUES["each"].scope or "", {"prefix": prefix})
-        entries: list[KeyEntry] = self._target._entries(prefix)
-        return entries
+        stored: Mapping[str, StoredValue] = self._target._stored(prefix)
+        return stored
 
     def _require(self, caller: Caller, scope: str, given: Mapping[str, Any]) -> None:
         if scope.startswith("kv:write:"):

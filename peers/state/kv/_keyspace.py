@@ -165,10 +165,10 @@ class Keyspace:
 
     def values(self, prefix: str) -> Iterator[KeyValue]:
         """Yield the present values of the keys that begin with a prefix, in order."""
-        return (write.show(name) for name, write in self.present(prefix))
+        return (write.show(name) for name, write in self.present(prefix).items())
 
-    def present(self, prefix: str) -> list[tuple[str, Write]]:
-        """Return the names and writes of `values`, as of one moment."""
+    def present(self, prefix: str) -> dict[str, Write]:
+        """Return the writes of `values` by name, as of one moment."""
         start = self._shown.next_group
         keys = self._stored(prefix)
         writes = [*map(self._shown.get, keys)]
@@ -178,7 +178,7 @@ class Keyspace:
             keys = [key for name, key in names if name.startswith(one_name(prefix))]
             writes = [merged[key] for key in keys]
         found = zip([*map(self.name_of, keys)] if self._spellings else keys, writes, strict=True)
-        return [(name, write) for name, write in found if write is not None]
+        return {name: write for name, write in found if write is not None}
 
     def history(self, key: str) -> Writes:
         """Return the writes of a key, the latest first."""

@@ -31,6 +31,7 @@ from ._eviction import Core
 from ._last_writer_wins import shown
 from ._record_format import (
     Draft,
+    Write,
     draft,
     record_key,
 )
@@ -92,10 +93,9 @@ class KeyValueStore:
         """Yield the present values of the keys that begin with a prefix, in order."""
         return self._keyspace.values(prefix)
 
-    def entries(self, prefix: str) -> "list[KeyEntry]":
-        """Return an entry for each value of `items`, without loading it."""
-        present = self._keyspace.present(prefix)
-        return [((name, write.id, write.ends_ms), write.show) for name, write in present]
+    def writes(self, prefix: str) -> Mapping[str, Write]:
+        """Return the writes of `items` by key, without loading their values."""
+        return self._keyspace.present(prefix)
 
     def state(self, key: str) -> KeyValue:
         """Return the value of a key, or its deletion."""

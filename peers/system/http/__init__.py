@@ -23,7 +23,6 @@ from ._handler_tools import (
     required_tag as required_tag,
     translating as translating,
 )
-from ._json_array import JsonArray as JsonArray, encode_array as encode_array
 from ._limits import CHANGES as CHANGES, FairScheduler as FairScheduler, HttpLimits as HttpLimits
 from ._messages import (
     Answer as Answer,
@@ -69,3 +68,4 @@ from ._router import (
 )
 from ._server import HttpFront as HttpFront, HttpServer as HttpServer
 from ._tls import TlsStream as TlsStream
+from ._value_lists import JsonArray as JsonArray, encode_values as encode_values

@@ -1,7 +1,9 @@
 """Lists of keys reuse what they have encoded, and still show the store as it is."""
 
+import gc
 import json
 from base64 import b64encode
+from dataclasses import replace
 from random import Random
 
 import pytest
@@ -11,6 +13,8 @@ from virtual.whole_peers import open_town
 
 from gossamer.peers import KeyValue
 from gossamer.peers.fronts.kv._json_cache import ListCache, ListQuery
+from gossamer.peers.model.api import as_stored
+from gossamer.peers.system.http import JsonArray, encode_values
 
 FOLDER = ".consul-folder"
 KEYS = ["a", "a-b", f"a/{FOLDER}", "a/-", "a/.x", "a/b", "a/b/c", "a/b:c", "a/é", "ab", "gz", "z"]
@@ -53,6 +57,37 @@ async def test_a_list_loads_only_what_has_changed(peer, loaded, form, autojump_c
         loaded.clear()
         assert len(await read()) == 150
         assert set(loaded) == (set() if form == "keys" else {"app/7", "app/new"})
+
+
+def _encode(values, earlier):
+    with pytest.raises(StopIteration) as done:
+        next(encode_values(as_stored(values), KeyValue.to_json, earlier, slice_bytes=1 << 20))
+    return done.value.value
+
+
+async def test_a_list_is_shared_until_a_value_or_its_expiry_changes(peer):
+    """A step of the clocks postpones an expiry under the same stamp."""
+    value = peer.kv.put("a", "1", ttl=60)
+    first = _encode([value], None)
+    assert _encode([value], first) is first
+    postponed = replace(value, expires_at=value.expires_at + 5)
+    assert json.loads(_encode([postponed], first).body) == [postponed.to_json()]
+
+
+def _bytes_of_lists():
+    gc.collect()
+    return sum(each.size for each in gc.get_objects() if type(each) is JsonArray)
+
+
+@pytest.mark.long
+async def test_ever_new_lists_leave_little_behind(peer, autojump_clock):
+    before = _bytes_of_lists()
+    peer.kv.put("a" * 40, bytes(400_000))
+    async with open_client(peer) as client:
+        for length in range(40):
+            for _ in range(2):
+                await client.read(f"kv/{'a' * length}?recurse")
+        assert 0 < _bytes_of_lists() - before <= 16 * 1024 * 1024
 
 
 def _fold(name, prefix, separator):

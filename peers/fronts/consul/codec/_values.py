@@ -6,6 +6,7 @@ from gossamer.peers.model import DEFAULT_TYPE, TEXT_TYPE
 
 _FLAGS = re.compile(r"; flags=([0-9]{1,20})\b", re.ASCII)
 _FOLDER = ".consul-folder"
+_FOLDER_END = f"/{_FOLDER}"
 
 
 def stored_key(key: str) -> str:
@@ -15,7 +16,7 @@ def stored_key(key: str) -> str:
 
 def shown_key(name: str) -> str:
     """Return the key of Consul for a name in the store."""
-    return name.removesuffix(_FOLDER) if name.endswith(f"/{_FOLDER}") else name
+    return name.removesuffix(_FOLDER) if name.endswith(_FOLDER_END) else name
 
 
 def value_type(value: bytes, flags: int) -> str:

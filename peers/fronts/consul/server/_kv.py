@@ -37,8 +37,8 @@ from gossamer.peers.system.http import (
     Response,
     ResponseCache,
     current_caller,
-    encode_array,
     encode_json,
+    encode_values,
     json_response,
 )
 
@@ -199,23 +199,20 @@ class KvHandlers:
 
     def _encode(self, question: _ListQuery) -> Generator[None, None, _List]:
         seen, prefix = self._kv.index, question.prefix
-        by_name, stamps = {}, []
-        for entry in self._kv._entries(prefix):
-            key, stamp, _ = entry[0]
-            if (name := shown_key(key)) == key or _is_below(key, prefix):
-                by_name[name] = entry
-                stamps.append(stamp + key)
-        version = self._indexes.of_list(prefix, crc32("".join(stamps).encode("utf-8", "replace")))
-        names = sorted(by_name)
+        stored = self._kv._stored(prefix)
+        keys = {name: x for x in stored if (name := shown_key(x)) == x or _is_below(x, prefix)}
+        stamps = "".join([stored[key].id + key for key in keys.values()])
+        version = self._indexes.of_list(prefix, crc32(stamps.encode("utf-8", "replace")))
+        names = sorted(keys)
         if not names:
             return _List(None, version, seen)
         if question.names_only:
             body = encode_json(_fold(names, prefix, question.separator))
             return _List(JsonArray(body, {}), version, seen)
         earlier = self._lists.last(question)
-        array = yield from encode_array(
-            map(by_name.__getitem__, names),
-            lambda of_value, load: self._show(load(of_value[0])),
+        array = yield from encode_values(
+            ((keys[name], stored[keys[name]]) for name in names),
+            self._show,
             earlier.array if earlier else None,
             slice_bytes=_SLICE_BYTES,
         )

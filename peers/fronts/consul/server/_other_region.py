@@ -13,7 +13,7 @@ from typing import Any, cast
 import trio
 
 from gossamer.peers.model import Instance, KeyValue, split_name
-from gossamer.peers.model.api import KeyEntry, KeyListing, KeyValueAccess, NameWatch, entry_of
+from gossamer.peers.model.api import KeyListing, KeyValueAccess, NameWatch, StoredValue, as_stored
 from gossamer.peers.system.http import Answer, Pending, Response
 
 from ._catalog import LAST_CONTACT, CatalogHandlers
@@ -152,8 +152,8 @@ class _ExportedKeys:
         self._changed.set()
         self._changed = trio.Event()
 
-    def _entries(self, prefix: str) -> list[KeyEntry]:
-        return list(map(entry_of, self._each(prefix)))
+    def _stored(self, prefix: str) -> dict[str, StoredValue]:
+        return dict(as_stored(self._each(prefix)))
 
     def history(self, _: str) -> tuple[KeyValue, ...]:
         return ()

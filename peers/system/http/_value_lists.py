@@ -1,14 +1,17 @@
-"""Long arrays of JSON, in which only the items that have changed are encoded again."""
+"""The values of many keys as JSON; only those that have changed are encoded again."""
 
-from collections.abc import Callable, Hashable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from io import BytesIO
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
+
+from gossamer.peers.model import KeyValue
+from gossamer.peers.model.api import StoredValue
 
 from ._messages import encode_json
 from ._response_cache import Making
 
-Identity = TypeVar("Identity", bound=Hashable)
-Item = TypeVar("Item")
+# A key, with the stamp and the expiry of its value.
+_Version = tuple[str, str, float | None]
 
 # A slice encodes at most this many small items.
 _SLICE_ITEMS = 128
@@ -22,8 +25,8 @@ class JsonArray(NamedTuple):
     """An encoded array."""
 
     body: bytes
-    places: Mapping[Hashable, slice]
-    """Where the body has each item, by its identity."""
+    places: Mapping[_Version, slice]
+    """Where the body has each value."""
 
     @property
     def size(self) -> int:
@@ -31,33 +34,31 @@ class JsonArray(NamedTuple):
         return len(self.body) + _PLACE_BYTES * len(self.places)
 
 
-def encode_array(
-    items: Iterable[tuple[Identity, Item]],
-    show: Callable[[Identity, Item], object],
+def encode_values(
+    values: Iterable[tuple[str, StoredValue]],
+    show: Callable[[KeyValue], object],
     earlier: JsonArray | None,
     *,
     slice_bytes: int,
     around: tuple[bytes, bytes] = (b"[", b"]"),
 ) -> Making[JsonArray]:
-    """Encode the document that `show` returns for each item, unless `earlier` has its identity.
-
-    An identity must change whenever its document does.
-    """
+    """Encode the document that `show` returns for each value, or copy it from `earlier`."""
     old_body, old_places = earlier or (b"", {})
-    places: dict[Hashable, slice] = {}
+    places: dict[_Version, slice] = {}
     # It grows in place: a copy of a very long array would stop the loop.
     body = BytesIO()
     end, effort, item_effort = body.write(around[0]), 0, slice_bytes // _SLICE_ITEMS
-    for identity, item in items:
+    for key, stored in values:
+        version = key, stored.id, stored.ends_ms
         if places:
             end += body.write(b",")
-        if (place := old_places.get(identity)) is not None:
+        if (place := old_places.get(version)) is not None:
             length = body.write(old_body[place])
             effort += (length + item_effort) // _COPY_SPEED
         else:
-            length = body.write(encode_json(show(identity, item)))
+            length = body.write(encode_json(show(stored.show(key))))
             effort += length + item_effort
-        places[identity] = slice(end, end := end + length)
+        places[version] = slice(end, end := end + length)
         if effort > slice_bytes:
             effort = 0
             yield

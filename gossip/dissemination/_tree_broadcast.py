@@ -180,6 +180,34 @@ class Activity:
         return self._updated_at > self._began_at + self._interval
 
 
+class Pause:
+    """The least time between two flushes; each `gap` is the time since the last one."""
+
+    def __init__(self, gather: float) -> None:
+        self._shortest, self._longest = gather, LONGEST_PAUSE * gather
+        self._has_flood = False
+        self.seconds = gather
+
+    @property
+    def is_longest(self) -> bool:
+        """Whether it cannot grow further."""
+        return self.seconds >= self._longest
+
+    def is_flooded(self, gap: float) -> bool:
+        """Whether updates have made it the longest, and have left no gap of that length since."""
+        return self._has_flood and gap <= 2 * self._longest
+
+    def note_update(self, gap: float, *, waits: bool) -> None:
+        """Double it if the first update of a flush has to wait; a quiet moment resets it."""
+        self.seconds = min(2 * self.seconds, self._longest) if waits else self._shortest
+        self._has_flood = self.is_longest or (self._has_flood and gap < self._longest)
+
+    def note_changes(self, count: int, gap: float) -> None:
+        """Reset it if the changes of one flush were sparse."""
+        if gap > _SPARSE * self._shortest * count:
+            self.seconds = self._shortest
+
+
 class Broadcaster(Component):
     """Sends datagrams, fills them with rumors, and passes on updates that are new to this peer."""
 
@@ -209,8 +237,7 @@ class Broadcaster(Component):
         self.flushed_at = float("-inf")
         """When new updates were last sent."""
         self._activity = Activity(context.config.gossip_interval)
-        self._pause = context.config.gather
-        self._has_flood = False
+        self._pause = Pause(context.config.gather)
         # The number of living members to which the limits of the lanes belong.
         self._adapted_to = 0
         self.narrow: frozenset[Address] = frozenset()
@@ -242,8 +269,8 @@ class Broadcaster(Component):
         return len(self._membership.queue) >= STORM
 
     def is_flooded(self, now: float) -> bool:
-        """Whether updates have driven the pause to its maximum, and left no such gap since."""
-        return self._has_flood and now - self.flushed_at <= 2 * LONGEST_PAUSE * self._config.gather
+        """Whether updates keep arriving, after a time in which they were very frequent."""
+        return self._pause.is_flooded(now - self.flushed_at)
 
     def queue(self, kind: RumorClass) -> RumorQueue:
         """Return the waiting rumors of a class."""
@@ -322,17 +349,10 @@ class Broadcaster(Component):
             self._schedule_flush(now)
 
     def _schedule_flush(self, now: float) -> None:
-        gather = self._config.gather
-        longest = LONGEST_PAUSE * gather
-        self.flush_at = max(now, self.flushed_at + self._pause)
+        self.flush_at = max(now, self.flushed_at + self._pause.seconds)
+        self._pause.note_update(now - self.flushed_at, waits=self.flush_at > now)
         if self.flush_at > now:
-            # Updates keep arriving, so double the pause; a quiet moment resets it.
-            self._pause = min(2 * self._pause, longest)
             self._timers.at(self.flush_at, self.flush)
-        else:
-            self._pause = gather
-        flood_goes_on = self._has_flood and now < self.flushed_at + longest
-        self._has_flood = flood_goes_on or self._pause >= longest
 
     def flush(self, now: float) -> None:
         """Send all new updates: each along its tree, or a burst together."""
@@ -340,9 +360,8 @@ class Broadcaster(Component):
             return
         self.flush_at = inf
         fresh = list(self._fresh.values())
-        are_sparse = now - self.flushed_at > _SPARSE * self._config.gather * len(fresh)
-        if are_sparse and all(lane is self._registry for lane, _ in fresh):
-            self._pause = self._config.gather
+        if all(lane is self._registry for lane, _ in fresh):
+            self._pause.note_changes(len(fresh), now - self.flushed_at)
         self.flushed_at = now
         self._fresh.clear()
         self._fresh_unknown = 0
@@ -362,9 +381,8 @@ class Broadcaster(Component):
             self._flush_apart(fresh, self._targets_in_zone if in_zone else self._targets)
 
     def _is_burst(self, fresh: list[tuple[Lane, Rumor]]) -> bool:
-        is_pouring = self._pause >= LONGEST_PAUSE * self._config.gather
         about_members = sum(lane is self._membership for lane, _ in fresh)
-        if about_members >= (_POURING if is_pouring else BURST):
+        if about_members >= (_POURING if self._pause.is_longest else BURST):
             return True
         return len(fresh) >= (_STEADY_BURST if self._activity.is_steady else BURST)
 

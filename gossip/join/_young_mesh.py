@@ -39,9 +39,11 @@ class YoungMesh(Component):
             context.signals.joined.listen(self._joined)
             exchanges.ended.listen(self._exchange_ended)
 
-    def _exchange_ended(self, _exchange: SyncExchange, failure: str | None, now: float) -> None:
-        # Not when a member is listed: its ping arrives before its records.
-        if failure is None and now < self._until:
+    def _exchange_ended(self, exchange: SyncExchange, failure: str | None, now: float) -> None:
+        # A member is listed before its records arrive. A ping over a stream and a fetch of single
+        # parts can both end in between.
+        is_whole = failure is None and exchange.peer is not None and exchange.owners is None
+        if is_whole and now < self._until:
             self.head_start = max(self.head_start, self._oldest_lead_ms() / 1000)
 
     def _joined(self, now: float) -> None:

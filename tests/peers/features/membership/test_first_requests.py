@@ -3,6 +3,7 @@
 import json
 import socket
 import sys
+from itertools import count
 from math import inf
 
 import dns.message
@@ -15,6 +16,7 @@ from virtual.whole_peers import PORT, alive, ids, open_town, schedule_by_seed, u
 
 from gossamer.peers.model import ConfigError, Registration, parse_address
 from gossamer.peers.runtime.peer import FRONTS, restart_grace
+from gossamer.simulations.network import PacketKind, Rule
 
 pytestmark = pytest.mark.long
 
@@ -90,6 +92,43 @@ async def test_a_seed_without_a_disk_denies_no_service(
         async with trio.open_nursery() as nursery:
             for number in [*range(1, seeds + 1), *[9] * has_newcomer]:
                 nursery.start_soon(first_response, number)
+
+
+class SlowRecords(Rule):
+    """Delays large packets, as when a busy member takes its time over the registry."""
+
+    def judge(self, packet, fabric):
+        return 0.5 if packet.kind is PacketKind.STREAM and len(packet.data) > 600 else None
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize("is_changing", [False, True], ids=["pings", "fetches"])
+async def test_only_a_whole_exchange_ends_the_hold(autojump_clock, monkeypatch, is_changing):
+    """A ping over a stream, or the fetch of one part, may end between the members and the rest."""
+
+    async def change(peer):
+        for port in count(1):
+            peer.register("other", id="other", port=port)
+            await trio.sleep(0.1)
+
+    schedule_by_seed(monkeypatch, 1)
+    async with open_town() as town, trio.open_nursery() as nursery:
+        seed, owner, *others = await town.start_many(10)
+        for port in range(1, 101):
+            register(owner, f"o{port}", port)
+        if is_changing:
+            nursery.start_soon(change, others[0])
+        town.network.fabric.add(SlowRecords())
+        early = []
+        for _ in range(4):
+            await trio.sleep(10)
+            await seed.leave()
+            await trio.sleep(3)
+            seed = await town.start(1, **A_FRONT)
+            if await seconds_held(seed) < 1.49:
+                early.append(len(seed.lookup("orders")))
+        nursery.cancel_scope.cancel()
+    assert set(early) == {100}
 
 
 @pytest.mark.sockets

@@ -9,9 +9,9 @@ from typing import ClassVar, cast
 from weakref import WeakSet, ref
 
 from gossamer.gossip import BoundedMap
-from gossamer.peers.balancing.hooks import hooks_of
 from gossamer.peers.balancing.policies import Ejection, ServiceHealth
 from gossamer.peers.model import Instance
+from gossamer.peers.model.balancer_hooks import hooks_of
 
 # Beyond these limits the oldest entry goes; clients that use it keep it.
 _RESULTS_LIMIT = 1000

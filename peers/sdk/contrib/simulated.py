@@ -4,7 +4,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Protocol
 from weakref import WeakKeyDictionary
 
-from gossamer.peers.balancing.hooks import hooks_of
+from gossamer.peers.model.balancer_hooks import hooks_of
 
 if TYPE_CHECKING:
     from gossamer.peers.runtime.peer import PauseSwitch

@@ -24,7 +24,7 @@ from gossamer import BadInput, Lookup, NoInstanceError, PeerConfig, run_in_threa
 from gossamer.client import attach
 from gossamer.contrib.asgi import lifespan
 from gossamer.contrib.grpc import async_channel, channel
-from gossamer.peers.balancing.hooks import HasHooks, Hooks
+from gossamer.peers.model.balancer_hooks import HasHooks, Hooks
 from gossamer.peers.runtime.encryption import write_key_file
 from gossamer.peers.sdk.calling.grpc_targets import Resolver
 from gossamer.testing import make_instance, memory_mesh

@@ -26,7 +26,7 @@ from gossamer.contrib.aiohttp import connector
 from gossamer.contrib.httpx import async_transport, transport
 from gossamer.contrib.requests import session
 from gossamer.peers import format_address
-from gossamer.peers.balancing.hooks import hooks_of
+from gossamer.peers.model.balancer_hooks import hooks_of
 
 pytestmark = [pytest.mark.sockets, pytest.mark.extras]
 

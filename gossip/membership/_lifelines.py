@@ -36,11 +36,11 @@ _SKEW = 1.0
 _RESPONDER_WAITS = 0.015
 # Initiators are a second chance: the trees of two rumors about one death leave gaps in each other.
 _INITIATOR_WAITS = 0.05
-# In probe intervals: the time for the four frames, the overlap of two lifelines, and the longest
-# pause between attempts.
+# In seconds, between attempts. Twice this is well below `_LASTS`, so a renewal resets the pauses.
+_LONGEST_PAUSE = 30.0
+# In probe intervals: the time for the four frames, and the overlap of two lifelines.
 _OPENING = 3
 _OVERLAP = 2
-_LONGEST_PAUSE = 30
 # One in use, and one that is about to expire or leads to a silent host.
 _OWN_LIMIT = 2
 _ACCEPTED_LIMIT = 3
@@ -98,7 +98,7 @@ class Lifelines(Component):
         self._own: list[_LifelineCall] = []
         # The established lifelines of both directions, and the member at the other end of each.
         self._held: dict[Exchange, str] = {}
-        self._pauses = Backoff(config.probe_interval, _LONGEST_PAUSE * config.probe_interval)
+        self._pauses = Backoff(config.probe_interval, _LONGEST_PAUSE)
         self._opened_at = self._next_at = -inf
         if self._is_enabled:
             context.signals.answered.listen(self._open_if_needed)

@@ -84,6 +84,18 @@ def test_renewals_leave_no_gap_and_start_no_probe():
     assert seconds_to_remove(mesh, peers[0]) < SOON
 
 
+def test_renewals_do_not_count_as_failures_with_a_long_probe_interval():
+    mesh, peers = settled(2, profile="wan")
+    mesh.run_for(15)
+    for _ in range(10 * LASTS // 5):
+        mesh.run_for(5)
+        assert total(mesh, "lifelines") >= 2 * len(peers)
+    for stream in open_streams(peers[0]):
+        stream.broken("reset")
+    mesh.run_for(15)
+    assert total(mesh, "lifelines") == 2 * len(peers)
+
+
 def test_lifelines_stay_in_their_zone_unless_a_peer_is_alone_there():
     mesh, peers = settled(9, zone_of=lambda number: "aaaabbbbc"[number])
     mesh.run_for(10)

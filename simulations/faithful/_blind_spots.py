@@ -38,10 +38,10 @@ def _client(caller: ServiceCaller) -> str:
     return f"timeout={caller.timeout:g}, retries={caller.retries} and {preference}"
 
 
-def fast_model_warning(scenario: Scenario, config: GossipConfig, unread: list[str]) -> str:
+def fast_model_warning(scenario: Scenario, unread: list[str]) -> str:
     """Return the warning for a report of the fast model, which has not read some values."""
     unmeasured = "calls and false positives (not measured)"
-    ignored = [*_ignored_by_both(scenario, config), unmeasured, *unread]
+    ignored = [*_ignored_by_both(scenario), unmeasured, *unread]
     return f"The fast model ignores {listed(ignored, whole=True)}"
 
 
@@ -49,7 +49,9 @@ def theory_warning(scenario: Scenario, config: GossipConfig) -> str:
     """Return the warning for the predictions of theory."""
     if scenario.regions:
         return "Theory ignores regions, and predicts nothing here"
-    ignored = _ignored_by_both(scenario, config)
+    ignored = _ignored_by_both(scenario)
+    if config.evidence and any(_kills_process(event.action) for event in scenario.events):
+        ignored.append("death on evidence (a killed process can be detected 100 times sooner)")
     if scenario.costs is not None:
         ignored.append("CPU time (changes can be 2 to 3 times slower, or more under load)")
     has_faults = any(not isinstance(event.action, CrashAction) for event in scenario.events)
@@ -59,13 +61,8 @@ def theory_warning(scenario: Scenario, config: GossipConfig) -> str:
     return f"Theory ignores {listed(ignored, whole=True)}"
 
 
-def _ignored_by_both(scenario: Scenario, config: GossipConfig) -> list[str]:
-    ignored = []
-    if len(scenario.zones) > 1:
-        ignored.append("zones (changes can be 3 times faster)")
-    if config.evidence and any(_kills_process(event.action) for event in scenario.events):
-        ignored.append("death on evidence (a killed process can be detected 50 times sooner)")
-    return ignored
+def _ignored_by_both(scenario: Scenario) -> list[str]:
+    return ["zones (changes can be 3 times faster)"] if len(scenario.zones) > 1 else []
 
 
 def _kills_process(action: object) -> bool:

@@ -32,7 +32,7 @@ UNCOMPARED: Final = frozenset({
     "settings.awareness_limit", "settings.isolation_limit", "settings.gossip_interval",
     "settings.gossip_nodes", "settings.gather", "settings.retransmit_multiplier",
     "settings.registry_multiplier", "settings.tree_arity", "settings.settle",
-    "settings.packet_limit",
+    "settings.packet_limit", "settings.evidence", "settings.stream_probes", "settings.lifelines",
 })  # fmt: skip
 
 # The ranges of compare.py: the sizes of meshes, and changes per second.

@@ -3,15 +3,17 @@
 Probes and suspicions follow the rules of gossip/membership. A running peer probes one member per
 interval, by the shared schedule or in a shuffled round robin. One interval after a probe
 without an answer, it suspects the member.
+If only the process died, its lifelines start a probe at once, and its host's refusals decide.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf, log, log10
 
 import numpy as np
 from numpy.typing import NDArray
 
 from gossamer.gossip import GossipConfig
+from gossamer.simulations.mesh import Costs
 
 from ._rumor_spread import LatencyModel, Seconds, membership_rule, spread
 
@@ -24,11 +26,21 @@ _URGENT = 7
 _ACCUSERS = 64
 # The share of a period in which probes start, as in gossip/membership/_probe_schedule.py.
 _PROBE_WINDOW = 0.4
+# Seconds from the end of a lifeline to the probe, as in gossip/membership/_lifelines.py.
+_RESPONDER_WAITS = 0.015
+_INITIATOR_WAITS = 0.05
+# Times that a process wakes until a kill is proven: the stream's end, the timer, two refusals, the
+# relay's request and refusal, and its report.
+_EVIDENCE_HOPS = 7
+_FREE = Costs()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CrashTimes:
-    """The first suspicion, the first death and the last, in seconds after the crash."""
+    """The first suspicion, the first death and the last, in seconds after the crash.
+
+    A death on evidence has no suspicion, so that time is infinite.
+    """
 
     suspected: float
     first: float
@@ -43,11 +55,14 @@ def detect(
     living: NDArray[np.bool_],
     *,
     crowd: int = 1,
+    is_kill: bool = False,
+    costs: Costs = _FREE,
 ) -> CrashTimes:
     """Compute one crash in a ring of peers; `living` has the ones that run and can be reached.
 
     `crowd` is the number of peers that crashed at that moment; if it is large, updates about them
     wait for rounds.
+    `is_kill` means that the victim's host still runs; only then do `costs` matter.
     The times are infinite if no other peer runs.
     """
     n = len(living)
@@ -57,6 +72,17 @@ def detect(
     interval = config.probe_interval
     accusations = _scheduled_accusations if config.probe_schedule else _accusations
     accused, accusers = accusations(rng, observers, n, interval)
+    if is_kill and config.evidence and config.stream_probes:
+        starts, probers = accused - interval, accusers
+        if config.lifelines:
+            ends, watchers = _lifeline_probes(rng, journey, victim, living)
+            starts, probers = np.concatenate((ends, starts)), np.concatenate((watchers, probers))
+        proven = starts + _seconds_to_evidence(rng, config, journey, victim, probers, observers)
+        if (first := float(proven.min())) < inf:
+            origin = int(probers[proven.argmin()])
+            first += _EVIDENCE_HOPS * (costs.wake + costs.received + costs.sent)
+            last = first + _seconds_to_all(rng, config, costs, journey, victim, origin, living)
+            return CrashTimes(suspected=inf, first=first, everybody=last)
     urgent = crowd < _URGENT or rng.random() * crowd < _URGENT
     rule = membership_rule(config, n, urgent=urgent)
     suspected = spread(rng, rule, journey, int(accusers[0]), reached=living, n=n).times
@@ -72,6 +98,56 @@ def detect(
         first=first,
         everybody=first + float(updated[living].max()),
     )
+
+
+def _lifeline_probes(
+    rng: np.random.Generator, journey: LatencyModel, victim: int, living: NDArray[np.bool_]
+) -> tuple[Seconds, NDArray[np.int64]]:
+    """Return the times of the probes that a killed peer's lifelines start, and their peers."""
+    # In a settled mesh, each peer has opened one lifeline and accepted one.
+    waits = np.array([_RESPONDER_WAITS, _INITIATOR_WAITS])
+    watchers = (victim + rng.integers(1, len(living), len(waits))) % len(living)
+    times = waits + journey.streamed(rng, np.full(len(waits), victim), watchers)
+    return times[living[watchers]], watchers[living[watchers]]
+
+
+def _seconds_to_evidence(
+    rng: np.random.Generator,
+    config: GossipConfig,
+    journey: LatencyModel,
+    victim: int,
+    probers: NDArray[np.int64],
+    observers: NDArray[np.int64],
+) -> Seconds:
+    """Return how long each probe takes to prove a death; infinite if a lost packet prevents it."""
+
+    def round_trip(here: NDArray[np.int64], there: NDArray[np.int64]) -> Seconds:
+        return journey.draw(rng, here, there) + journey.draw(rng, there, here)
+
+    host = np.full(len(probers), victim)
+    confirmed = journey.streamed(rng, probers, host) + journey.streamed(rng, host, probers)
+    if len(observers) > 1 and config.indirect_probes:
+        relays = rng.choice(observers, (config.indirect_probes, len(probers)))
+        witnessed = [round_trip(probers, each) + round_trip(each, host) for each in relays]
+        confirmed = np.maximum(confirmed, np.min(witnessed, axis=0))
+    return round_trip(probers, host) + confirmed
+
+
+def _seconds_to_all(
+    rng: np.random.Generator,
+    config: GossipConfig,
+    costs: Costs,
+    journey: LatencyModel,
+    victim: int,
+    origin: int,
+    living: NDArray[np.bool_],
+) -> float:
+    """Return how long a death on evidence spreads; its tree leaves the victim out."""
+    ring = np.delete(np.arange(len(living), dtype=np.int64), victim)
+    rule = replace(membership_rule(config, len(ring)), costs=costs)
+    place = origin - (origin > victim)
+    wave = spread(rng, rule, journey.among(ring), place, reached=living[ring], n=len(ring))
+    return float(wave.times[living[ring]].max())
 
 
 def _scheduled_accusations(

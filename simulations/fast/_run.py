@@ -12,6 +12,7 @@ from gossamer import __version__
 from gossamer.gossip import GossipConfig
 from gossamer.simulations._shared import Interrupted, Progress, Watcher, peak_rss_mib, quiet_seconds
 from gossamer.simulations.faithful import fast_model_warning, theory as theory_of, theory_warning
+from gossamer.simulations.mesh import Costs
 from gossamer.simulations.report import (
     ChangeOutcomes,
     Convergence,
@@ -26,7 +27,7 @@ from gossamer.simulations.report import (
     Work,
     listed,
 )
-from gossamer.simulations.scenario import CrashAction, Scenario
+from gossamer.simulations.scenario import Scenario
 
 from ._coverage import extrapolated, ignored
 from ._detection import CrashTimes, detect
@@ -246,7 +247,7 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
         version=__version__,
         left_out=scenario.left_out,
         cost_table=scenario.costs.name if scenario.costs else "none",
-        model_warning=fast_model_warning(scenario, config, unread),
+        model_warning=fast_model_warning(scenario, unread),
         theory_warning=theory_warning(scenario, config),
         extrapolated=extrapolated(scenario, config, cut, crashes),
         ignored=unread,
@@ -305,7 +306,10 @@ def _crashes(
             ring = situation.ring(at, victim)
             living = situation.reached(at, victim)[ring]
             place = int(np.searchsorted(ring, victim))
-            seen = detect(rng, config, journey.among(ring), place, living, crowd=len(victims))
+            seen = detect(
+                rng, config, journey.among(ring), place, living, crowd=len(victims),
+                is_kill=bool(situation.is_killed[victim]), costs=scenario.costs or Costs(),
+            )  # fmt: skip
             yield at, seen
             if isfinite(seen.everybody):
                 last = max(last, at + seen.everybody)
@@ -396,10 +400,6 @@ def remark(
     parts = [reason, compared, f"{listed(_NOT_MODELLED, whole=True)} are not modelled"]
     if len(scenario.zones) > 1:
         parts.append("gossip ignores zones here, so real changes are faster and cross less often")
-    if any(
-        isinstance(event.action, CrashAction) and not event.action.host for event in scenario.events
-    ):
-        parts.append("a crash is detected only by timeouts, not by errors from its host")
     if drawn < made:
         parts.append(f"{drawn} of {made} changes are computed, since they are alike")
     if found < crashed:

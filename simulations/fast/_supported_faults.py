@@ -75,6 +75,8 @@ class Situation:
     names: list[str]
     zones: NDArray[np.int64] | None
     crashed_at: NDArray[np.float64]
+    is_killed: Mask
+    """Whether the peer's host outlives its crash."""
     dropped_at: NDArray[np.float64]
     """When the others removed the peer from their rings."""
     happenings: list[Happening]
@@ -134,6 +136,7 @@ def _situation(scenario: Scenario, config: GossipConfig) -> Situation:
         names=names,
         zones=zones,
         crashed_at=np.full(n, inf),
+        is_killed=np.zeros(n, dtype=np.bool_),
         dropped_at=np.full(n, inf),
         happenings=[],
     )
@@ -146,9 +149,11 @@ def _situation(scenario: Scenario, config: GossipConfig) -> Situation:
         present = [f"p{number}" for number in np.flatnonzero(running[place_of]).tolist()]
         zone_of = {name: of_peer[int(name[1:])] for name in present}
         match event.action:
-            case CrashAction(who=who):
+            case CrashAction(who=who, host=host):
                 [chosen] = resolve([who], present, zone_of, rng, regions=members)
-                _crash(situation, _places(chosen, place_of), at, config)
+                victims = _places(chosen, place_of)
+                _crash(situation, victims, at, config)
+                situation.is_killed[victims] = not host
             case CutAction(groups=groups):
                 sides = resolve(groups, present, zone_of, rng, regions=members)
                 places = [_places(side, place_of) for side in sides]

@@ -9,8 +9,8 @@ Nearly all of the time is for the faithful meshes.
 
 import sys
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
-from math import ceil
+from dataclasses import dataclass, field, replace
+from math import ceil, inf
 from random import Random
 
 import numpy as np
@@ -47,6 +47,8 @@ class Case:
     network: NetworkSettings = _NEAR
     changes: int = 8
     seeds: tuple[int, ...] = (1, 2, 3)
+    is_kill: bool = False
+    """Whether the host of a crashed peer still runs."""
     costs: Costs = field(default_factory=Costs.builtin)
 
 
@@ -113,6 +115,8 @@ def compare_detection(case: Case, *, repeats: int = 10) -> list[CurveRow]:
     slow, fast = faithful_detection(case), fast_detection(case, repeats=repeats)
     rows = []
     for place, figure in enumerate(("suspected first", "dead first", "dead all")):
+        if case.is_kill and not place:
+            continue
         for name, pick in (("p50", _ranked(0.5)), ("mean", _mean)):
             rows.append(
                 CurveRow(
@@ -137,10 +141,9 @@ def faithful_detection(case: Case) -> list[tuple[float, float, float]]:
         draw = Random(f"{seed} victims")
         mesh.run_for(1.0 + draw.random())
         began = mesh.now
-        # With its host, since the fast model has no ICMP errors for closed ports.
-        mesh[f"p{draw.randrange(case.peers)}"].crash(host=True)
+        mesh[f"p{draw.randrange(case.peers)}"].crash(host=not case.is_kill)
         mesh.run_until(_known_to_all(failed, case.peers), 2 * _LIMIT, 0.05)
-        found.append((suspected[0] - began, failed[0] - began, failed[-1] - began))
+        found.append((min(suspected, default=inf) - began, failed[0] - began, failed[-1] - began))
     return found
 
 
@@ -155,7 +158,9 @@ def fast_detection(case: Case, *, repeats: int = 1) -> list[tuple[float, float, 
             victim = int(rng.integers(case.peers))
             living = np.ones(case.peers, dtype=bool)
             living[victim] = False
-            seen = detect(rng, config, journey, victim, living)
+            seen = detect(
+                rng, config, journey, victim, living, is_kill=case.is_kill, costs=case.costs
+            )
             found.append((seen.suspected, seen.first, seen.everybody))
     return found
 
@@ -226,7 +231,8 @@ def main(arguments: Sequence[str]) -> None:
         for case in _cases(peers):
             rows += _show(compare_spread(case, repeats=20))
     crash = Case(name=f"{_CRASH_PEERS}, crash", peers=_CRASH_PEERS, seeds=tuple(range(1, 101)))
-    rows += _show(compare_detection(crash, repeats=20))
+    for case in crash, replace(crash, name=f"{_CRASH_PEERS}, kill", is_kill=True):
+        rows += _show(compare_detection(case, repeats=20))
     apart = [row for row in rows if abs(row.difference) > _WITHIN]
     _print(f"\n{len(rows) - len(apart)} of {len(rows)} figures lie within {_WITHIN:.0%}.")
     for row in apart:

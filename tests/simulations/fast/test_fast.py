@@ -431,6 +431,30 @@ def test_lossy_curves_are_those_of_the_protocol() -> None:
     assert apart(rows, 0.6) == []
 
 
+@pytest.mark.long
+def test_kills_are_found_as_by_the_protocol() -> None:
+    """Both models have a killed process removed everywhere after a few hundredths of a second."""
+    rows = compare_detection(Case(name="", peers=32, is_kill=True), repeats=20)
+    assert apart(rows, 0.10) == []
+    assert max(row.faithful for row in rows) < 0.05
+
+
+@pytest.mark.parametrize(
+    ("host", "settings", "least", "most"),
+    [
+        (False, {}, 0.015, 0.05),
+        (False, {"lifelines": False}, 0.1, 1.0),
+        (False, {"evidence": False}, 9.0, 15.0),
+        (True, {}, 9.0, 15.0),
+    ],
+)
+def test_only_a_host_that_runs_reports_a_crash(host, settings, least, most) -> None:
+    """A lifeline starts the probe at once, and evidence spares the suspicion."""
+    events = at(10.0, CrashAction(who=("10",), host=host))
+    report = run_fast(scenario(200, events=events, settings=settings), "test")
+    assert least < report.detection.first.p50 < most
+
+
 @outside_ci
 @pytest.mark.long
 def test_crashes_are_found_as_by_the_protocol() -> None:

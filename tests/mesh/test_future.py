@@ -73,13 +73,18 @@ class Mixed:
     def is_new(self, name: str) -> bool:
         return name in self.next.names
 
-    def check(self, instances: set[str]) -> None:
+    def check(self, instances: set[str], *, after_exchanges: bool = False) -> None:
         """Check that all peers have the same complete state, and counted no damage."""
         assert len({peer.gossip.root for peer in self.running}) == 1
         for peer in self.running:
             assert self.registries.ids(peer, SERVICE) == instances, peer.name
             statistics = peer.gossip.statistics()
-            assert {name: statistics[name] for name in DAMAGE} == dict.fromkeys(DAMAGE, 0)
+            counted = {name for name in DAMAGE if statistics[name]}
+            if after_exchanges and self.is_new(peer.name):
+                # A delta that an older peer has from an exchange may fill its datagram, and the
+                # next version has 500 bytes less room.
+                counted.discard("rumors_too_large")
+            assert not counted
             assert self.registries[peer].statistics()["refused_records"] == 0
             for other in self.running:
                 if other is not peer:
@@ -175,7 +180,7 @@ def test_exchanges_bring_deltas_and_snapshots_of_the_other_version(
                         mesh.run_for(0.02)
                     mesh.run_for(30.0)
                 mixed.settle(60.0)
-        mixed.check(instances)
+        mixed.check(instances, after_exchanges=True)
         assert all(
             sum(peer.gossip.statistics()[f"exchanges_{why}"] for why in ("heal", "repair", "fetch"))
             for peer in mesh

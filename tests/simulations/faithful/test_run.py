@@ -243,7 +243,7 @@ def test_a_crash_is_detected_in_time(host: bool) -> None:
 def test_a_dead_instance_is_wrong_until_its_death_is_known() -> None:
     """Lookups that return a crashed peer's instance are wrong until its death is known."""
     report = run(
-        at(2, CrashAction(who=("p0",))),
+        at(2, CrashAction(who=("p0",), host=True)),
         duration=30.0,
         workload=WorkloadSettings(services=1, instances=8, lookups=5),
     )

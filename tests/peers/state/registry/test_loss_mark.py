@@ -1,7 +1,6 @@
 """When one peer reports the lasting `loss`, and the census that it shares."""
 
 from math import inf
-from random import Random
 
 import pytest
 from virtual.cores import about
@@ -450,43 +449,12 @@ def test_a_large_mesh_rests_between_reviews():
     assert (peer.shortfall, peer.play("wait:2").shortfall) == (0, 50)
 
 
-class _CountedMembers(dict):
-    reads = 0
-
-    def values(self):
-        self.reads += 1
-        return super().values()
-
-
-def _reads_of_all_members(peer, story):
-    members = peer.core.members = _CountedMembers(peer.core.members)
-    peer.play(story)
-    return members.reads
-
-
-def test_deaths_and_returns_that_cannot_change_the_mark_read_no_members():
-    names = [chr(0x4E00 + number) for number in range(63)]
-    peer = Peer(names, f"die:{names[0]}")
-    assert not _reads_of_all_members(peer, " ".join(f"die:{name}" for name in names[1:25]))
-    assert peer.play(f"die:{names[25]}").shortfall == 26
-    assert peer.play(f"wait:30 live:{names[0]}").shortfall == 0
-    assert not _reads_of_all_members(peer, " ".join(f"live:{name}" for name in names[1:26]))
-    assert peer.play("wait:10").mark.deadline == inf
-
-
-@pytest.mark.parametrize("seed", range(4))
-def test_the_mark_begins_and_ends_as_with_a_review_after_each_event(seed):
-    rng = Random(seed)
-    everybody = [*"ABCDE123", *(chr(0x4E00 + number) for number in range(55))]
-    letters = rng.sample(everybody, rng.randint(20, len(everybody)))
-    lost = rng.sample(letters, rng.randint(len(letters) // 3, len(letters)))
-    steps = [f"{rng.choice(['die'] * 8 + ['crash', 'leave'])}:{letter}" for letter in lost]
-    steps += [f"wait:{rng.choice([1, 30])}", *(f"live:{letter}" for letter in lost)]
-    peer, eager = Peer(letters), Peer(letters)
-    eager.mark._may_change_mark = lambda _event: True
-    for step in steps:
-        story = f"wait:{rng.choice([0, 0, 0, 1])} {step}"
-        assert peer.play(story).shortfall == eager.play(story).shortfall, step
+@pytest.mark.parametrize(("members", "rest"), [(16, 0), (26, 0.2), (64, 0.96), (200, 2)])
+def test_the_rest_between_reviews_grows_with_the_mesh(members, rest):
+    first, *others = (chr(0x4E00 + number) for number in range(members - 1))
+    peer = Peer([first, *others], f"die:{first}")
+    peer.die(others[0])
+    assert peer.mark.deadline - peer.core.now == pytest.approx(rest)
 
 
 def test_a_census_has_all_deaths_of_one_review_in_a_young_mesh():

@@ -96,6 +96,6 @@ def fast_model_covers(scenario: Scenario) -> bool:
 
     try:
         check_fast(scenario)
-    except (MissingExtra, ScenarioError):
+    except MissingExtra, ScenarioError:
         return False
     return True

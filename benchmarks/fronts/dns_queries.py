@@ -141,7 +141,7 @@ def _await_answer(port: int) -> None:
     for _ in range(100):
         try:
             dns.query.udp(dns.message.make_query(NAME, "A"), "127.0.0.1", port=port, timeout=0.1)
-        except (OSError, dns.exception.Timeout):
+        except OSError, dns.exception.Timeout:
             time.sleep(0.1)
         else:
             return

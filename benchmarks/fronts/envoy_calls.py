@@ -211,7 +211,7 @@ def call_envoy(port: int, service: str, method: str = "GET") -> Call:
             connection.request(method, "/", headers={"Host": service, "Content-Length": "0"})
             answer = connection.getresponse()
             body = answer.read().decode()
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             connection.close()
             return ""
         return body if answer.status == 200 else ""

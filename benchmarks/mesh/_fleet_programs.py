@@ -86,7 +86,7 @@ async def make_calls() -> None:
         for address in earlier:
             try:
                 return await plain.get(f"http://{address}:{PORT}/")
-            except (httpx.ConnectTimeout, httpx.NetworkError, httpx.RemoteProtocolError):
+            except httpx.ConnectTimeout, httpx.NetworkError, httpx.RemoteProtocolError:
                 continue
         return await plain.get(f"http://{last}:{PORT}/")
 

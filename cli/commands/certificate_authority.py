@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 from pathlib import Path
-from typing import NamedTuple, Self, TypeVar
+from typing import NamedTuple, Self
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -46,7 +46,6 @@ _SIGNS_CERTIFICATES = x509.KeyUsage(
 
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 Names = Sequence[x509.DNSName | x509.IPAddress]
-Content = TypeVar("Content")
 
 
 def parse_subjects(arguments: Sequence[str]) -> list[Names]:
@@ -218,7 +217,7 @@ def _read_certificates(path: Path) -> list[x509.Certificate]:
     return _read(path, x509.load_pem_x509_certificates, "certificate in PEM")
 
 
-def _read(path: Path, load: Callable[[bytes], Content], expected: str) -> Content:
+def _read[Content](path: Path, load: Callable[[bytes], Content], expected: str) -> Content:
     try:
         return load(read_file(path, _FILE_BYTES))
     except OSError as error:

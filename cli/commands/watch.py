@@ -229,7 +229,7 @@ class Causes:
         place = {"last": 0} if self._since is None else {"since": self._since}
         try:
             found = self._client.ask(self._events.with_query(**place))
-        except (UserError, NegativeAnswer):
+        except UserError, NegativeAnswer:
             return  # the token may not allow reading the history
         self._since = found["since"]
         self._known = {(each["service"], each["instance"]): each for each in found["events"]}

@@ -141,7 +141,7 @@ def _ask(ctx: click.Context, line: routes.RequestLine) -> Json:
     try:
         peer = read_peer(ctx.params.get("http"), ctx.params)
         return PeerClient(peer._replace(namespace=_namespace(ctx)), timeout=PATIENCE).ask(line)
-    except (click.ClickException, ValueError):
+    except click.ClickException, ValueError:
         return {}
 
 

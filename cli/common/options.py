@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import wraps
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import click
 
@@ -14,8 +14,6 @@ from .client import ACCESS, DEFAULT_HTTP, PeerAt, read_peer
 from .completion import suggest_files, suggest_instances, suggest_services
 from .failures import UserError
 from .suggestions import suggest
-
-Function = TypeVar("Function", bound=Callable[..., Any])
 
 
 def server(_ctx: click.Context, _param: click.Parameter, text: str | None) -> str | None:
@@ -50,7 +48,7 @@ class Seconds(click.FloatRange):
 SECONDS = Seconds()
 
 
-def securing_options(function: Function) -> Function:
+def securing_options[Function: Callable[..., Any]](function: Function) -> Function:
     """Add --durable and --replicas; the command gets them as `securing`, query parameters."""
 
     @click.option("--durable", is_flag=True, help="Wait until the change is on disk.")
@@ -65,7 +63,7 @@ def securing_options(function: Function) -> Function:
     return cast(Function, command)
 
 
-def namespace_option(function: Function) -> Function:
+def namespace_option[Function: Callable[..., Any]](function: Function) -> Function:
     """Add --namespace, for all services that the command names; put it below the peers' options."""
 
     @click.option(
@@ -200,14 +198,14 @@ def called_peer() -> PeerAt | None:
     return None if context is None else context.meta.get(_PEER)
 
 
-def access_options(function: Function) -> Function:
+def access_options[Function: Callable[..., Any]](function: Function) -> Function:
     """Add the credentials, and turn them and `--http` into the argument `peer`."""
     return _access(
         function, lambda http, given: {"peer": None if http is None else read_peer(http, given)}
     )
 
 
-def _access(
+def _access[Function: Callable[..., Any]](
     function: Function, read: Callable[[Any, dict[str, str | None]], dict[str, Any]]
 ) -> Function:
     @wraps(function)
@@ -220,24 +218,24 @@ def _access(
     return credential_options(_server_name_option(cast(Function, command)))
 
 
-def credential_options(function: Function) -> Function:
+def credential_options[Function: Callable[..., Any]](function: Function) -> Function:
     """Add the options of `ACCESS` as they are."""
     for add in reversed(_access_options):
         function = add(function)
     return function
 
 
-def peer_option(function: Function) -> Function:
+def peer_option[Function: Callable[..., Any]](function: Function) -> Function:
     """Add the options for the argument `peer`, the running peer to call."""
     return _http_option(access_options(function))
 
 
-def peer_options(function: Function) -> Function:
+def peer_options[Function: Callable[..., Any]](function: Function) -> Function:
     """Add `--json`, and the options for the argument `peer`."""
     return peer_option(json_option(function))
 
 
-def several_peers(why: str) -> Callable[[Function], Function]:
+def several_peers[Function: Callable[..., Any]](why: str) -> Callable[[Function], Function]:
     """Return a decorator that adds the options for the argument `peers`, which `why` explains."""
     option = click.option(
         "--http",

@@ -75,7 +75,7 @@ def _number(stream: TextIO) -> int | None:
     try:
         # Ask the buffer: a stream of a test runner may return the descriptor that it replaces.
         return int(getattr(stream, "buffer", stream).fileno())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

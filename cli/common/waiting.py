@@ -5,19 +5,16 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TypeVar
 
 from .client import TIMEOUT, PeerAt, PeerClient
 from .failures import NegativeAnswer, NoPeer
-
-Result = TypeVar("Result")
 
 # In seconds.
 _PAUSE = 0.2
 _MIN_TIMEOUT = 1.0
 
 
-def poll(
+def poll[Result](
     peer: PeerAt,
     read: Callable[[PeerClient], Result],
     is_wanted: Callable[[Result], bool],

@@ -174,7 +174,7 @@ def _read_key(content: bytes, file: str, certificate: x509.Certificate) -> str:
         fits = key.public_key() == certificate.public_key()
     except TypeError:
         raise BadCertificate(f"{file} has a password; give the key without one") from None
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         raise BadCertificate(f"{file} does not contain a PEM private key") from None
     if not fits:
         raise BadCertificate(f"{file} is not the key of the first certificate in --tls-cert")

@@ -232,7 +232,7 @@ async def linger(home: CommandHome, service: str, seconds: float) -> None:
             await home.find(service, None)
         except NegativeAnswer:
             return
-        except (click.ClickException, GossamerError):
+        except click.ClickException, GossamerError:
             pass  # for example, a token may allow only registrations
         await trio.sleep_forever()
 

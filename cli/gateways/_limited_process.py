@@ -15,11 +15,9 @@ import warnings
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 import trio
-
-T = TypeVar("T")
 
 SECONDS = 10.0
 MEMORY_BYTES = 1 << 30
@@ -32,7 +30,7 @@ class Aborted(Exception):
     """The child gave no result; the text says why, to continue a sentence."""
 
 
-async def run_isolated(function: Callable[[], T]) -> T:
+async def run_isolated[T](function: Callable[[], T]) -> T:
     """Return the result of a function, which must not raise; a cancellation kills the child."""
     reading, writing = os.pipe()
     async with trio.lowlevel.FdStream(reading) as pipe:

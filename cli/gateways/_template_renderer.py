@@ -20,7 +20,7 @@ from collections.abc import (
 from functools import wraps
 from pathlib import Path
 from traceback import extract_tb
-from typing import Any, TypeVar, Unpack, cast
+from typing import Any, Unpack, cast
 
 from jinja2 import (
     Environment,
@@ -59,7 +59,6 @@ from ._pools import LookupQuery, Pools, PoolUncertain, PoolUnknown, UnknownKey, 
 # results that are made only of marked texts, plain words and numbers. Texts without the mark are
 # checked when they are printed.
 
-T = TypeVar("T")
 
 # Letters, digits, and signs without a meaning in configuration files.
 _PLAIN = re.compile(r"[\w.:/@+=,~\[\]-]*")
@@ -204,7 +203,7 @@ def _unmarked(value: Any) -> Any:
     return value
 
 
-def _mark(result: T, inputs: Iterable[object]) -> T:
+def _mark[T](result: T, inputs: Iterable[object]) -> T:
     """Return a result, marked if it is a text and all of its inputs are harmless."""
     if type(result) is str and all(map(_is_harmless, inputs)):
         return cast("T", _Written(result))
@@ -250,7 +249,7 @@ class _Endless(RenderFailed):
     """The template exceeds a limit, which no instance is to blame for."""
 
 
-async def _run(function: Callable[[], T]) -> T:
+async def _run[T](function: Callable[[], T]) -> T:
     try:
         return await run_isolated(function)
     except Aborted as error:
@@ -479,7 +478,7 @@ class Template:
                 size += len(piece)
                 if size > _LONGEST:
                     raise _Endless(f"its text has more than {_LONGEST} characters")
-        except (PoolUnknown, PoolUncertain, _Endless):
+        except PoolUnknown, PoolUncertain, _Endless:
             raise
         except Exception as error:  # noqa: BLE001 - an expression can fail in any way
             raise self._unfit(error) from None

@@ -321,7 +321,7 @@ class ImportFollower:
         """Return the deregistered instances in the peer's history, with their times."""
         try:
             found = await self._ask(routes.events(kind="instance", last=_EVENTS))
-        except (NegativeAnswer, UserError):
+        except NegativeAnswer, UserError:
             return []
         return [
             ((split_name(each["service"])[1].upper(), each["instance"]), each["at"])

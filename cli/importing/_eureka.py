@@ -299,7 +299,7 @@ def _get(url: str, path: str, credentials: str) -> tuple[int, Any, str | None]:
         raise RegistryUnavailable(_say(error)) from None
     except HTTPException:
         raise RegistryUnavailable("it does not speak HTTP") from None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return 200, None, None  # not JSON
 
 

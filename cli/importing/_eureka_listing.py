@@ -139,7 +139,7 @@ def _read(answer: object) -> list[tuple[ForeignEntry, str, Lease]]:
             for application in _several(answer["applications"].get("application"))  # type: ignore[index]
             for document in _several(application.get("instance"))
         ]
-    except (AttributeError, KeyError, TypeError, ValueError):
+    except AttributeError, KeyError, TypeError, ValueError:
         raise Unreadable from None
 
 
@@ -182,7 +182,7 @@ def _read_text(value: object) -> str:
 def _read_whole(value: Any) -> int:
     try:
         return int(value)
-    except (OverflowError, TypeError, ValueError):
+    except OverflowError, TypeError, ValueError:
         return 0
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
@@ -34,7 +34,6 @@ _FREQUENCY = 300
 NO_PATH = frozenset({404, 410, 501})
 """The statuses of a path that a server does not have, or has switched off."""
 
-T = TypeVar("T")
 Form = Mapping[str, str]
 Hosts = Sequence[Mapping[str, Any]]
 
@@ -65,7 +64,7 @@ class NacosServers:
         """The server that answered last."""
         return self._apis.url
 
-    async def ask(
+    async def ask[T](
         self,
         *paths: str,
         form: Form | None = None,
@@ -78,7 +77,7 @@ class NacosServers:
         within = _LATE + (0 if form is None else _WAIT)
         return await self._apis.ask(partial(self._try, paths, form, read), within)
 
-    async def _try(
+    async def _try[T](
         self,
         paths: Collection[str],
         form: Form | None,
@@ -99,7 +98,7 @@ class NacosServers:
                 raise ApiUnavailable("it is a peer of this mesh")
             self._others.add(api)
 
-    async def _call(
+    async def _call[T](
         self, api: Api, path: str, form: Form | None, read: Callable[[ApiStream], Awaitable[T]]
     ) -> T:
         token = self._token
@@ -131,11 +130,11 @@ class NacosServers:
             if error.status not in {*DENIED, 500}:  # some versions answer a wrong password with 500
                 raise
             raise ApiRefusal(403, "it rejects NACOS_USERNAME and NACOS_PASSWORD") from None
-        except (KeyError, TypeError):
+        except KeyError, TypeError:
             raise ApiUnavailable("its login response has no token") from None
 
 
-async def _at_first_path(paths: Iterable[str], call: Callable[[str], Awaitable[T]]) -> T:
+async def _at_first_path[T](paths: Iterable[str], call: Callable[[str], Awaitable[T]]) -> T:
     """Return the result of a call at the first path that the server has."""
     *earlier, last = paths
     for path in earlier:
@@ -201,7 +200,7 @@ class NacosRegistry:
         self._lacks_version_1 &= before == self.url
         try:
             found = await self._read_all()
-        except (KeyError, TypeError, AttributeError):
+        except KeyError, TypeError, AttributeError:
             raise RegistryUnavailable(f"{self.url} is not a Nacos server") from None
         self._answered = self.url
         # Another server, or one that has restarted, may not know all instances yet.

@@ -113,7 +113,7 @@ class NacosKeys:
                 (each["dataId"], each.get("groupName") or each["group"]): each.get("md5")
                 for each in listed
             }
-        except (KeyError, TypeError, AttributeError):
+        except KeyError, TypeError, AttributeError:
             raise RegistryUnavailable(f"{self._servers.url} lists no configurations") from None
 
     async def _await_changes(self, listed: Digests) -> set[Place]:
@@ -184,5 +184,5 @@ async def _read_described(stream: ApiStream) -> ForeignValue | ApiRefusal | None
             return None
         content, kind = answer["data"]["content"], answer["data"].get("contentType")
         return ForeignValue(content.encode(), content_type_of(kind or ""))
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         raise ApiUnavailable("its response has no configuration") from None

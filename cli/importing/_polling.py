@@ -8,7 +8,7 @@ copy stays for the rest of its lease.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
@@ -26,8 +26,6 @@ _AT_ONCE = 8
 
 DENIED = frozenset({401, 403})
 """The statuses for a wrong token or password."""
-
-T = TypeVar("T")
 
 
 class RegistryServers:
@@ -53,7 +51,7 @@ class RegistryServers:
         """The server that answered last."""
         return next(iter(self._apis))
 
-    async def ask(self, read: Callable[[Api], Awaitable[T]], within: float) -> T:
+    async def ask[T](self, read: Callable[[Api], Awaitable[T]], within: float) -> T:
         """Return what `read` finds at the first server that answers in time.
 
         Raises `RegistryUnavailable`.
@@ -85,7 +83,7 @@ def _open(
     try:
         host = split_authority(authority)
         secure = {usual: False, f"{usual}+https": True}[scheme]
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         shown = address.rpartition("@")[2]  # not a password
         raise ValueError(
             f"{shown!r} is not the address of {kind}; give one such as {example}, or"
@@ -95,7 +93,7 @@ def _open(
     return Api(host, tls=None if tls is None else lambda: tls, headers=headers, most=_ANSWER_MOST)
 
 
-async def ask_all(
+async def ask_all[T](
     requests: Iterable[Callable[[], Awaitable[T]]], *, until_first: bool = False
 ) -> list[T]:
     """Send requests at the same time; raises the first `RegistryUnavailable`."""

@@ -308,7 +308,7 @@ def _run(
     return table
 
 
-def _run_nothing(_runs: Sequence[Run]) -> Generator[Outcome, None, None]:
+def _run_nothing(_runs: Sequence[Run]) -> Generator[Outcome]:
     """A backend with which a sweep only tabulates the runs that it has."""
     yield from ()
 

@@ -1,12 +1,7 @@
 """Bounded maps: a dict that drops its oldest entry, and slots that hosts share fairly."""
 
-from typing import TypeVar
 
-K = TypeVar("K")
-V = TypeVar("V")
-
-
-class BoundedMap(dict[K, V]):
+class BoundedMap[K, V](dict[K, V]):
     """A dict of at most `limit` entries, in the order in which `keep` wrote them.
 
     Only `keep` is defined here: reading costs no more than in a plain dict.

@@ -8,7 +8,6 @@ The next version of the record is read again.
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import ParamSpec, TypeVar
 
 from ._bounded_maps import BoundedMap
 from ._dataclasses import frozen
@@ -18,8 +17,6 @@ from ._statistics import Metric, counter
 SET_ASIDE_LIMIT = 64
 """Limit for the records that are listed by name; all are counted."""
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 SET_ASIDE = counter(
     "set_aside",
@@ -88,7 +85,9 @@ class Quarantine:
         if self._tell is None or self._is_fatal(error):
             raise error
 
-    def attempt(self, by: str, call: Callable[P, object], *args: P.args, **named: P.kwargs) -> bool:
+    def attempt[**P](
+        self, by: str, call: Callable[P, object], *args: P.args, **named: P.kwargs
+    ) -> bool:
         """Call a function on which nothing else depends; return whether it succeeded."""
         try:
             call(*args, **named)
@@ -97,7 +96,7 @@ class Quarantine:
             return False
         return True
 
-    def each(
+    def each[T](
         self, by: str, call: Callable[[T, float], object], items: Iterable[T], now: float
     ) -> None:
         """Call a function with each item; a failure does not affect the other items."""

@@ -10,7 +10,6 @@ set and cancel timers in the far future.
 from collections.abc import Callable
 from heapq import heapify, heappop, heappush
 from math import inf
-from typing import Generic, ParamSpec
 
 _SWEEP_FIRST = 256
 
@@ -91,10 +90,8 @@ class Timers:
 
 # Signals: a component announces something without knowing the components that react to it.
 
-P = ParamSpec("P")
 
-
-class Signal(Generic[P]):
+class Signal[**P]:
     """Calling the signal calls all listeners, in the order in which they were added."""
 
     __slots__ = ("_listeners",)

@@ -5,14 +5,11 @@ goes to the next peer if it was not sent, or if its response was lost and it may
 """
 
 from collections.abc import Callable, Generator, Sequence
-from typing import TypeVar
 
 from gossamer.peers.inputs import Server
 
 from ._errors import NoPeerReached, ResponseLost
 from ._messages import ApiRequest, Failure, Reply
-
-Result = TypeVar("Result")
 
 # In seconds. A peer sends an attached program a sign of life every 2 s.
 ATTACH_SILENCE = 6.0
@@ -53,7 +50,7 @@ class Failover:
         if servers[0] == server:
             self._servers = servers[1:] + servers[:1]
 
-    def try_peers(
+    def try_peers[Result](
         self, request: ApiRequest[object], read: Callable[[Reply], Result]
     ) -> Generator[Server, Reply | Failure, Result]:
         """Yield each peer to try, and receive the outcome; return the first result of `read`.
@@ -71,7 +68,7 @@ class Failover:
                 continue
             try:
                 result = read(outcome)
-            except (KeyError, TypeError, ValueError, AttributeError):
+            except KeyError, TypeError, ValueError, AttributeError:
                 failures.append(f"{server.written} (not a Gossamer peer, or of another version)")
             except TryNextPeer as declined:
                 if fallback is None or not fallback.is_usable:

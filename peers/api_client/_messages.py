@@ -31,7 +31,7 @@ class Failure(NamedTuple):
     was_sent: bool
 
 
-class ApiRequest(NamedTuple, Generic[Result_co]):
+class ApiRequest(NamedTuple, Generic[Result_co]):  # noqa: UP046 - mypy infers no covariance here
     """A request, and how its response is read."""
 
     line: RequestLine

@@ -22,6 +22,6 @@ def read_duration(value: object) -> object:
         rest = rest[len(number) + len(unit) :]
         try:
             seconds += float(number) * _UNITS[unit]
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             return value
     return seconds if value and isfinite(seconds) else value

@@ -3,10 +3,8 @@
 import json
 from collections import Counter
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from unicodedata import name as name_of
-
-Given = TypeVar("Given")
 
 
 class BadText(ValueError):
@@ -20,7 +18,7 @@ class BadText(ValueError):
         super().__init__(f"{fault}: {detail}" + (f" (at line {line})" if line else ""))
 
 
-def at_home(path: Given) -> Given:
+def at_home[Given](path: Given) -> Given:
     """Return a path with the home directory in place of `~`, as shells do.
 
     A value that is not a path is returned unchanged.

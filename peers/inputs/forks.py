@@ -10,10 +10,8 @@ import sys
 import threading
 from collections.abc import Callable
 from contextlib import ExitStack
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakKeyDictionary
-
-Owner = TypeVar("Owner")
 
 # Functions registered with `os.register_at_fork` stay for ever, so a single one calls all these.
 _actions: WeakKeyDictionary[Any, Callable[[Any], object]] = WeakKeyDictionary()
@@ -24,7 +22,7 @@ _locks: dict[int, Any] = {}
 _inherited: list[object] = []
 
 
-def when_forked(owner: Owner, action: Callable[[Owner], object]) -> Owner:
+def when_forked[Owner](owner: Owner, action: Callable[[Owner], object]) -> Owner:
     """Call `action(owner)` in each process that is forked while `owner` exists; return `owner`.
 
     The forked process has only the thread that forked it, and must not use the event loop.

@@ -59,7 +59,7 @@ def packed_parts(text: str, packed: object) -> list[Part]:
             | {"text": "".join(islice(characters, part["text"]))}
             for part in json.loads(str(packed))
         ]
-    except (AttributeError, KeyError, RecursionError, TypeError, ValueError):
+    except AttributeError, KeyError, RecursionError, TypeError, ValueError:
         return guess_parts(text)
     return [*parts, {"text": "".join(characters)}]
 

@@ -10,6 +10,6 @@ def in_trio_task() -> bool:
         return False
     try:
         trio.lowlevel.current_task()
-    except (RuntimeError, AttributeError):  # the second: another thread is still importing trio
+    except RuntimeError, AttributeError:  # the second: another thread is still importing trio
         return False
     return True

@@ -10,11 +10,9 @@
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 POLL_INTERVAL = 2.0
-
-Content = TypeVar("Content")
 
 
 class _Stamp(NamedTuple):
@@ -25,7 +23,7 @@ class _Stamp(NamedTuple):
     """It also changes with the owner and the mode."""
 
 
-class WatchedFiles(Generic[Content]):
+class WatchedFiles[Content]:
     """The content of some files, which follows their changes within seconds."""
 
     def __init__(

@@ -10,14 +10,12 @@ from dataclasses import MISSING, fields, is_dataclass
 from functools import cache
 from inspect import Parameter
 from textwrap import wrap
-from typing import Any, Required, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Required, get_args, get_origin, get_type_hints
 
 from gossamer.gossip import compose, join_clauses, show_value
 from gossamer.peers.inputs import suggest
 
 from ._errors import BadInput, ConfigError, with_subject
-
-Call = TypeVar("Call", bound=Callable[..., object])
 
 
 class WrongArguments(BadInput, TypeError):
@@ -48,7 +46,9 @@ def hide_self(method: Callable[..., object]) -> inspect.Signature:
     return signature.replace(parameters=[*signature.parameters.values()][1:])
 
 
-def spelled_out(*makers: Callable[..., object]) -> Callable[[Call], Call]:
+def spelled_out[Call: Callable[..., object]](
+    *makers: Callable[..., object],
+) -> Callable[[Call], Call]:
     """Make `help` and `inspect` list the arguments behind `**fields: Unpack[Fields]`.
 
     Each argument is explained by the text in the `Annotated` type of its field. The defaults come

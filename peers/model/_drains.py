@@ -173,6 +173,6 @@ def _parse(key: str, value: bytes) -> tuple[Selector, str | None] | None:
     kind, _, name = key.removeprefix(DRAIN_KEYS).partition("/")
     try:
         selector, reason = Selector.read(kind, name), check_reason(json.loads(value)["drain"])
-    except (BadInput, ValueError, TypeError, KeyError, RecursionError):
+    except BadInput, ValueError, TypeError, KeyError, RecursionError:
         return None
     return (selector, reason) if selector.key == key else None

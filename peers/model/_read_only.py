@@ -5,9 +5,7 @@ Every copy of one is a plain dict, so no pickle names its class.
 """
 
 from collections.abc import Iterable, Mapping
-from typing import Any, NoReturn, TypeVar
-
-Value = TypeVar("Value")
+from typing import Any, NoReturn
 
 
 class ReadOnlyDict(dict[str, Any]):
@@ -32,7 +30,9 @@ class ReadOnlyDict(dict[str, Any]):
 _EMPTY = dict.__new__(ReadOnlyDict)
 
 
-def read_only(items: Mapping[str, Value] | Iterable[tuple[str, Value]] = ()) -> Mapping[str, Value]:
+def read_only[Value](
+    items: Mapping[str, Value] | Iterable[tuple[str, Value]] = (),
+) -> Mapping[str, Value]:
     """Return a read-only dict of these items."""
     if not items:
         return _EMPTY

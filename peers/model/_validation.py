@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address
 from string import ascii_letters, digits
-from typing import Final, TypeVar, cast, get_args
+from typing import Final, cast, get_args
 from unicodedata import category, name as name_of, normalize
 
 from gossamer.gossip import format_address, show_value
@@ -43,9 +43,6 @@ from ._limits import (
     ZONE_LENGTH,
 )
 from ._registration import CHECK_STATUSES, CheckStatus, InstanceStatus, KnownStatus
-
-Word = TypeVar("Word", bound=str)
-Name = TypeVar("Name", bound=str | None)
 
 OVERRIDE_STATUSES: Final[tuple[KnownStatus, ...]] = get_args(KnownStatus)
 STATUSES: Final[tuple[InstanceStatus, ...]] = get_args(InstanceStatus)
@@ -86,7 +83,7 @@ def check_text(
     return value
 
 
-def one_name(name: Name) -> Name:
+def one_name[Name: str | None](name: Name) -> Name:
     """Return a name in Unicode's form NFC, so that names that look equal are equal.
 
     `é` is one character in NFC and two in NFD, which macOS uses in file names. A value that is not
@@ -257,7 +254,7 @@ def check_check_status(value: object) -> CheckStatus:
     return _check_word("status", value, CHECK_STATUSES)
 
 
-def _check_word(field: str, value: object, words: tuple[Word, ...]) -> Word:
+def _check_word[Word: str](field: str, value: object, words: tuple[Word, ...]) -> Word:
     for word in words:
         if type(value) is str and value == word:
             return word

@@ -52,5 +52,5 @@ def decode_workers(response: bytes) -> list[str]:
     """Return the names in a response to `WORKERS_QUERY`; none if it is malformed."""
     try:
         return zlib.decompress(response).decode().splitlines()
-    except (zlib.error, UnicodeDecodeError):
+    except zlib.error, UnicodeDecodeError:
         return []

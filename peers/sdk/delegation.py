@@ -5,9 +5,7 @@ A server's instance may belong to another process, so calls such as `drain` cann
 
 from collections.abc import Callable
 from functools import partial, wraps
-from typing import Any, Protocol, TypeVar, cast
-
-Method = TypeVar("Method", bound=Callable[..., Any])
+from typing import Any, Protocol, cast
 
 WITH_ID = frozenset(
     {"find", "report", "heartbeat", "report_check", "check_runs"}
@@ -40,7 +38,7 @@ class Delegation:
         return method
 
 
-def delegated(method: Method) -> Method:
+def delegated[Method: Callable[..., Any]](method: Method) -> Method:
     """Declare that the calls of a method go through the `_delegation` of its handle."""
 
     @wraps(method)

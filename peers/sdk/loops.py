@@ -4,17 +4,15 @@ import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import ContextVar
-from typing import Any, TypeVar
+from typing import Any
 
 from gossamer.peers.inputs.trio_tasks import in_trio_task
-
-Result = TypeVar("Result")
 
 # In a thread of `in_thread`: the loop that awaits it.
 _calling_loop = ContextVar[Any]("calling_loop", default=None)
 
 
-async def in_thread(call: Callable[[], Result], *, may_abandon: bool = False) -> Result:
+async def in_thread[Result](call: Callable[[], Result], *, may_abandon: bool = False) -> Result:
     """Await a blocking call; on trio, only `may_abandon` lets a cancellation interrupt it."""
     loop = running_loop()
 

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from gossamer.gossip import STRICT, Quarantine
 from gossamer.peers.model import ALL_NAMESPACES, split_name
 
-Topic = TypeVar("Topic", bound=Hashable)
 Changed = Callable[[str], object]
 
 
@@ -57,7 +56,7 @@ class Subscription:
         self.close()
 
 
-class Subscribers(Generic[Topic]):
+class Subscribers[Topic: Hashable]:
     """The open subscriptions, by topic."""
 
     def __init__(self, quarantine: Quarantine = STRICT) -> None:

@@ -9,10 +9,6 @@ from multiprocessing import get_context
 from pathlib import Path
 from random import Random
 from statistics import quantiles
-from typing import TypeVar
-
-A = TypeVar("A")
-B = TypeVar("B")
 
 SEED = 1
 
@@ -25,7 +21,7 @@ class Options:
     seed: int = SEED
     jobs: int = 1
 
-    def trials(self, run: Callable[[A], B], tasks: Iterable[A]) -> list[B]:
+    def trials[A, B](self, run: Callable[[A], B], tasks: Iterable[A]) -> list[B]:
         """Return `run(task)` for each task, in the order of the tasks."""
         waiting = list(tasks)
         if self.jobs < 2:

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from gossamer.gossip import FRAME_LIMIT, Exchange, Gossip
 from gossamer.simulations.network import Address, Fabric, StreamEnd, dial
 
 from ._inbox import Inbox
-
-T = TypeVar("T")
 
 
 class ConversationOwner(Protocol):
@@ -28,7 +26,7 @@ class ConversationOwner(Protocol):
         """The time."""
         ...
 
-    def handle(self, action: Callable[[T], None], argument: T) -> None:
+    def handle[T](self, action: Callable[[T], None], argument: T) -> None:
         """Process an input now, or queue it if the process is paused or busy."""
         ...
 

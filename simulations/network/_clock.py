@@ -11,9 +11,7 @@ So an entry is a plain tuple, which heapq compares fastest.
 from collections.abc import Callable
 from heapq import heappop, heappush
 from math import inf, isfinite
-from typing import Protocol, TypeVar
-
-T = TypeVar("T")
+from typing import Protocol
 
 
 class FabricClock(Protocol):
@@ -24,7 +22,7 @@ class FabricClock(Protocol):
         """Seconds; never goes backwards."""
         ...
 
-    def call_at(self, time: float, action: Callable[[T], None], argument: T) -> None:
+    def call_at[T](self, time: float, action: Callable[[T], None], argument: T) -> None:
         """Call `action(argument)` at `time`, or as soon as possible if that is in the past."""
         ...
 
@@ -60,7 +58,7 @@ class VirtualClock:
         """The number of entries ever scheduled."""
         return self._sequence
 
-    def call_at(self, time: float, action: Callable[[T], None], argument: T) -> None:
+    def call_at[T](self, time: float, action: Callable[[T], None], argument: T) -> None:
         """Call `action(argument)` at `time`; a past time means now, after all that is due now.
 
         Raises ValueError if `time` is infinite or not a number.

@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from operator import index
-from typing import TypeVar
 
 import trio
 
@@ -165,8 +164,6 @@ class MemoryStream(trio.abc.HalfCloseableStream):
 # The clock of a fabric that runs on trio. Entries wait in the heap of a virtual clock,
 # and one task runs them when trio's clock, which can be a MockClock, reaches their time.
 
-T = TypeVar("T")
-
 
 class TrioClock:
     """A clock in trio's time for a fabric; its entries run only while `serve` runs."""
@@ -183,7 +180,7 @@ class TrioClock:
         """trio's time, in seconds."""
         return trio.current_time()
 
-    def call_at(self, time: float, action: Callable[[T], None], argument: T) -> None:
+    def call_at[T](self, time: float, action: Callable[[T], None], argument: T) -> None:
         """Call `action(argument)` at `time`, from the serving task."""
         self._entries.call_at(time, action, argument)
         if time < self._next_at:

@@ -7,13 +7,11 @@ from collections.abc import Mapping
 from dataclasses import fields, is_dataclass
 from pathlib import Path
 from types import NoneType, UnionType
-from typing import Any, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, get_args, get_origin, get_type_hints
 
 from gossamer.simulations._shared import MissingExtra
 
 from ._results import SimulationReport
-
-Part = TypeVar("Part")
 
 
 def report_of(document: SimulationReport | Mapping[str, Any]) -> SimulationReport:
@@ -30,7 +28,7 @@ def report_of(document: SimulationReport | Mapping[str, Any]) -> SimulationRepor
         raise ValueError(f"this is not the report of a simulation ({error})") from error
 
 
-def _part(kind: type[Part], document: Mapping[str, Any]) -> Part:
+def _part[Part](kind: type[Part], document: Mapping[str, Any]) -> Part:
     assert is_dataclass(kind)
     hints = get_type_hints(kind)
     given = {

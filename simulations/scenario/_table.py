@@ -9,13 +9,10 @@ from dataclasses import dataclass, field
 from datetime import date, time
 from difflib import get_close_matches
 from functools import wraps
-from typing import Any, Concatenate, Final, ParamSpec, TypeVar
+from typing import Any, Concatenate, Final
 
 from gossamer.peers.inputs import our_names
 from gossamer.peers.model import BadInput, TomlPath, check_text, line_of, read_duration
-
-T = TypeVar("T")
-P = ParamSpec("P")
 
 
 class ScenarioError(ValueError):
@@ -108,7 +105,7 @@ class ValueSource:
         self._noted = {}
         try:
             yield
-        except (ScenarioError, ArithmeticError, LookupError):
+        except ScenarioError, ArithmeticError, LookupError:
             if not self._noted:
                 raise
         finally:
@@ -144,7 +141,7 @@ class ValueSource:
 
 
 # Within `noting`, an invalid value is noted, and the getter returns its default.
-def _noting(
+def _noting[T, **P](
     read: Callable[Concatenate[Table, str, T, P], T],
 ) -> Callable[Concatenate[Table, str, T, P], T]:
     @wraps(read)

@@ -37,7 +37,7 @@ class SchedulerUnreachable(ConnectionError):
 
 def on_cluster(
     runs: Sequence[Run], address: str, *, reach_limit: float = REACH_LIMIT
-) -> Generator[Outcome, None, None]:
+) -> Generator[Outcome]:
     """Yield the outcome of each run, in the order in which they end.
 
     Raises `SchedulerUnreachable`, also if the scheduler ends during a run, `SweepError` if a worker

@@ -50,7 +50,7 @@ class ForkServer:
         self._workers = workers or cores()
         self._server: tuple[SpawnProcess, Connection] | None = None
 
-    def __call__(self, runs: Sequence[Run], /) -> Generator[Outcome, None, None]:
+    def __call__(self, runs: Sequence[Run], /) -> Generator[Outcome]:
         """As `in_processes`."""
         assert all(run.model == "faithful" for run in runs), "other models have no warm-up"
         remaining = dict(enumerate(runs))

@@ -39,7 +39,7 @@ def cores() -> int:
     return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
-def in_processes(runs: Sequence[Run], workers: int) -> Generator[Outcome, None, None]:
+def in_processes(runs: Sequence[Run], workers: int) -> Generator[Outcome]:
     """Yield the outcome of each run, in the order in which they end.
 
     Closing the generator kills all processes.
@@ -63,7 +63,7 @@ def in_processes(runs: Sequence[Run], workers: int) -> Generator[Outcome, None, 
                 worker, run = busy[pipe]
                 try:
                     message = pipe.recv()
-                except (EOFError, OSError):
+                except EOFError, OSError:
                     del busy[pipe]
                     yield Failed(run, worker.explain_end())
                     continue

@@ -98,7 +98,7 @@ class RunStore:
                 name, result = found["run"], found.get("result")
                 if result is not None:
                     self.results[name] = dict(result)
-            except (ValueError, TypeError, KeyError, AttributeError):
+            except ValueError, TypeError, KeyError, AttributeError:
                 raise SweepError(
                     f"{self.path}:{number}: this is not the result of a run:"
                     " remove the line, or give another directory"
@@ -111,7 +111,7 @@ class RunStore:
         try:
             found = json.loads(line)
             sweep, code, scenario = found["sweep"], found["gossamer"], found["scenario"]
-        except (ValueError, TypeError, KeyError):
+        except ValueError, TypeError, KeyError:
             raise SweepError(
                 f"{self.path} is not the file of a sweep: give another directory"
             ) from None
@@ -140,7 +140,7 @@ def _lock(file: BinaryIO) -> None:
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         raise
-    except (ImportError, OSError):
+    except ImportError, OSError:
         pass  # Windows and some network file systems lack these locks; a sweep works without one
 
 

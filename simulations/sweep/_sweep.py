@@ -25,7 +25,7 @@ from ._table import SweepTable, tabulate
 class Backend(Protocol):
     """Executes runs; closing the generator ends the current ones."""
 
-    def __call__(self, runs: Sequence[Run], /) -> Generator[Outcome, None, None]:
+    def __call__(self, runs: Sequence[Run], /) -> Generator[Outcome]:
         """Yield the outcome of each run, in the order in which they end."""
 
 

@@ -51,7 +51,7 @@ def send(peer: Peer, interface: str, call: Call, timeout: float = 10.0) -> Reply
         return Reply(response.status, response.read(), headers)
     except ConnectionRefusedError:
         return Reply(REFUSED)
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return Reply(LOST)
     finally:
         connection.close()

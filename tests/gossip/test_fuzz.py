@@ -253,7 +253,7 @@ def test_changed_records_are_refused_or_read(seed: int) -> None:
         for decoder in (decode_record, decode_remote_op):
             try:
                 decoder(data)
-            except (RecordRefused, RecordUnknown):
+            except RecordRefused, RecordUnknown:
                 continue
         key = bytes_changed(b"i\norders\norders-1", rng).decode("latin1")
         try:

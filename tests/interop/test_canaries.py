@@ -32,7 +32,7 @@ def responders(address, calls):
             for _ in range(calls):
                 connection.request("GET", "/", headers={"Host": "orders"})
                 counts[connection.getresponse().read().decode()] += 1
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return Counter()
     return counts
 

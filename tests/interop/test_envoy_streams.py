@@ -165,7 +165,7 @@ class Mesh:
 def answers(conversation: Conversation) -> bool:
     try:
         return once(conversation) == "old"
-    except (OSError, AssertionError, IndexError, grpc.RpcError):
+    except OSError, AssertionError, IndexError, grpc.RpcError:
         return False
 
 

@@ -235,7 +235,7 @@ class Caller:
             return "refused"
         except TimeoutError:
             return "wrong"
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return "broken"
         finally:
             connection.close()

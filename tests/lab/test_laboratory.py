@@ -190,5 +190,5 @@ def _has_ended(pid: int) -> bool:
     """Return whether a process has ended, even if its parent has not read the exit code."""
     try:
         return ") Z " in (Path("/proc") / str(pid) / "stat").read_text()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return True

@@ -145,7 +145,7 @@ def _ask(place: Place, method: str, path: str, body: Any = None) -> tuple[int, A
     """Return the status and the document, or None if the peer ended before it answered."""
     try:
         return place.peer.ask(method, path, body)
-    except (OSError, HTTPException, ValueError):
+    except OSError, HTTPException, ValueError:
         return None
 
 

@@ -76,7 +76,7 @@ class Client:
 def _status(peer, method, path, body):
     try:
         return peer.ask(method, path, body)[0]
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return None  # it is restarting
 
 

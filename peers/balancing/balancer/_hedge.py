@@ -7,14 +7,11 @@ It needs an event loop, which can cancel a request; a thread that waits cannot b
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
 
 from gossamer.peers.inputs.trio_tasks import in_trio_task
 from gossamer.peers.model import Instance
 
 from ._call import Call, Recorder
-
-T = TypeVar("T")
 
 
 class Slow(tuple[Instance, ...]):
@@ -23,7 +20,7 @@ class Slow(tuple[Instance, ...]):
     __slots__ = ()
 
 
-class Hedge(Generic[T]):
+class Hedge[T]:
     """One request, sent to one instance or to two."""
 
     def __init__(

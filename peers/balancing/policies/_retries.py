@@ -16,9 +16,6 @@
 from collections.abc import Callable
 from enum import Enum, auto
 from math import exp
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 DEFAULT_RETRIES = 3
 FAILURE_STATUSES = frozenset({429, *range(500, 600)})
@@ -58,7 +55,7 @@ def decline_stands(failure: FailureKind, *, stood: bool) -> bool:
     return failure is FailureKind.DECLINED or (stood and sent_nothing)
 
 
-class Itinerary(Generic[T]):
+class Itinerary[T]:
     """The instances that one call has tried; decides whether it tries another one."""
 
     __slots__ = ("_has_returned", "_left_early", "retries", "tried")

@@ -78,6 +78,6 @@ def _read(instance: Instance) -> dict[str, Any]:
         return {}
     try:
         kept = json.loads(instance.foreign.removeprefix(_MARK))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return kept if isinstance(kept, dict) else {}

@@ -126,7 +126,7 @@ class Recursors:
             with trio.move_on_after(_PATIENCE):
                 try:
                     answer = await (_by_tcp if by_tcp else _by_udp)(asked, address)
-                except (OSError, trio.BrokenResourceError):
+                except OSError, trio.BrokenResourceError:
                     continue
                 answer = query[:2] + answer[2:]
                 if answer[3] & 15 in _KNOWS:

@@ -223,7 +223,7 @@ class TcpConnections:
             try:
                 async with stream:
                     await self._answer(stream, scope)
-            except (OSError, trio.BrokenResourceError):
+            except OSError, trio.BrokenResourceError:
                 pass  # the client is gone
             finally:
                 self._open.pop(scope, None)

@@ -65,7 +65,7 @@ def pools_in(version: str) -> dict[str, Resource]:
             assignment = ClusterLoadAssignment.FromString(framed[_LENGTH_BYTES:end])
             pools[assignment.cluster_name] = pack(assignment)
             framed = framed[end:]
-    except (ValueError, zlib.error, DecodeError):
+    except ValueError, zlib.error, DecodeError:
         return {}
     return pools if decompressor.eof else {}
 

@@ -327,7 +327,7 @@ def _read(request: Request) -> Sequence[object]:
             raise HttpError(400, "resource_names must be strings.", "resource_names")
         check_names(names)
         "".join((*names, *texts.values())).encode()  # JSON may have halves of characters
-    except (ValueError, AttributeError, RecursionError):
+    except ValueError, AttributeError, RecursionError:
         raise HttpError(400, "The body is not an xDS request.") from None
     request.fields = {"version": version, "names": list(dict.fromkeys(names)), "zone": zone}
     request.fields |= {"node": client, "texts": texts, "is_envoy": is_envoy}

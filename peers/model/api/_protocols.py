@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Protocol, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Protocol, Self, Unpack
 
 from gossamer.gossip import Coordinate, Metric, Reason, late_dataclass
 from gossamer.peers.model import (
@@ -77,10 +77,7 @@ class Condition:
         return bool(self.reasons)
 
 
-Item_co = TypeVar("Item_co", covariant=True)
-
-
-class WatchOf(Protocol[Item_co]):
+class WatchOf[Item](Protocol):
     """An iterator of the current items, and then of one for each change.
 
     It ends when it is closed or the peer stops.
@@ -88,9 +85,9 @@ class WatchOf(Protocol[Item_co]):
 
     def __aiter__(self) -> Self: ...
 
-    async def __anext__(self) -> Item_co: ...
+    async def __anext__(self) -> Item: ...
 
-    def take(self) -> Item_co | None:
+    def take(self) -> Item | None:
         """Return the next item if something has changed, without waiting."""
         ...
 
@@ -512,5 +509,5 @@ def register_lasting(catalog: Catalog, wanted: Registration) -> Instance:
     """
     try:
         return catalog.register_or_replace(replace(wanted, permanent=True))[0]
-    except (BadInput, TooLarge):
+    except BadInput, TooLarge:
         return catalog.register_or_replace(wanted)[0]

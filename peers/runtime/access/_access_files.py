@@ -9,7 +9,7 @@ from functools import partial
 from os import PathLike
 from pathlib import Path
 from time import monotonic
-from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 import trio
 
@@ -26,8 +26,6 @@ if TYPE_CHECKING:
 
 _PEM = re.compile(rb"-----BEGIN [A-Z0-9 ]*CERTIFICATE-----([^-]*)-----END")
 
-Content = TypeVar("Content")
-
 
 class Tls(NamedTuple):
     """The content of the certificate files."""
@@ -38,7 +36,7 @@ class Tls(NamedTuple):
     expiry: "Expiry"
 
 
-class AccessFiles(Generic[Content]):
+class AccessFiles[Content]:
     """Files that are read together; while they hang, their last content stays in use."""
 
     def __init__(

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, Unpack, cast
+from typing import TYPE_CHECKING, Any, Self, Unpack, cast
 
 import trio
 
@@ -358,10 +358,7 @@ def _without_names(region: "RegionInfo", scopes: Scopes) -> "RegionInfo":
     )
 
 
-Item = TypeVar("Item")
-
-
-class _Filtered(Generic[Item]):
+class _Filtered[Item]:
     """A watch without the items that the caller may not read."""
 
     def __init__(self, watch: WatchOf[Item], is_shown: Callable[[Item], bool]) -> None:

@@ -47,7 +47,7 @@ class Expiry:
 def _read(path: Path) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(read_file(path, _FILE_BYTES))
-    except (OSError, ValueError, x509.InvalidVersion):
+    except OSError, ValueError, x509.InvalidVersion:
         return []  # OpenSSL is more lenient, and has loaded it
 
 

@@ -268,7 +268,7 @@ def _decisions(path: StrPath, table: dict[str, object]) -> KeyDecisions:
     try:
         text = decided if isinstance(decided, str) else "-"
         return parse_decisions(decode(base64.b64decode(text, validate=True)))
-    except (binascii.Error, ValueError, Malformed):
+    except binascii.Error, ValueError, Malformed:
         raise ConfigError(
             "key_file", f"key file {path} has a value for decided that no peer wrote: remove it"
         ) from None
@@ -279,7 +279,7 @@ def _key(name: str, value: object) -> Key:
         raise ProtocolError("keys", "the name of a key must be a number, as in 1 = ...")
     try:
         secret = base64.b64decode(value if isinstance(value, str) else "", validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         secret = b""
     if len(secret) != SECRET_SIZE:
         raise ProtocolError("keys", f"key {name} is not the base64 of {SECRET_SIZE} bytes")

@@ -214,7 +214,7 @@ class KeysOfOthers:
             return None
         try:
             return decode_key_record(data)
-        except (Malformed, RecordUnknown):
+        except Malformed, RecordUnknown:
             return None
         except Exception as error:  # noqa: BLE001 - one record must not keep others from their keys
             self._quarantine.set_aside(error, "keys", member.name, KEYS_RECORD, part.version)

@@ -2,13 +2,11 @@
 
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import trio
 
 from gossamer.peers.model import CheckTarget, check_port, clean_address, format_address
-
-Error = TypeVar("Error", bound=Exception)
 
 
 class CheckFailed(Exception):
@@ -41,7 +39,7 @@ def describe(error: BaseException) -> str:
         return type(error).__name__
 
 
-def with_response(error: Error, response: str) -> Error:
+def with_response[Error: Exception](error: Error, response: str) -> Error:
     """Attach what the service has sent to an error, for the local log alone.
 
     All peers see the text of the error, and error pages quote passwords.

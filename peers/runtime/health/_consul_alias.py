@@ -79,7 +79,7 @@ class NodeAliasCheck:
 def _kept(instance: Instance) -> dict[str, Any]:
     try:
         kept = json.loads(instance.foreign.removeprefix("consul"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return kept if isinstance(kept, dict) else {}
 

@@ -255,7 +255,7 @@ class ProcessCheck:
             number = int(read_file(Path(str(self.process)), _FILE_MOST).split()[0])
         except OSError as error:
             raise CheckFailed(f"cannot read {self.process}: {error.strerror}") from None
-        except (IndexError, ValueError):
+        except IndexError, ValueError:
             raise CheckFailed(f"{self.process} does not contain a PID") from None
         if not 0 < number <= _PID_MOST:
             raise CheckFailed(f"{self.process} does not contain a PID")
@@ -277,7 +277,7 @@ def _look_up(number: int) -> tuple[str, int] | None:
     try:
         fields = Path(f"/proc/{number}/stat").read_text().rpartition(")")[2].split()
         return fields[0], int(fields[19])
-    except (OSError, IndexError, ValueError):
+    except OSError, IndexError, ValueError:
         return None
 
 

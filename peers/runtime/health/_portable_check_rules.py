@@ -92,7 +92,7 @@ def read_portable(text: str, resolve: Resolve, home: Callable[[], str]) -> tuple
         plans = [_read(*each) for each in json.loads(text)[:CHECK_COUNT]]
     except BadInput:
         raise
-    except (ValueError, TypeError, LookupError, RecursionError):
+    except ValueError, TypeError, LookupError, RecursionError:
         raise BadInput("checks", "this version cannot read them") from None
     return tuple(replace(each, check=_Confined(each.check, resolve, home)) for each in plans)
 

@@ -97,7 +97,7 @@ class _Conversation:
                 frame = exchange.outbox.pop(0)
                 try:
                     await self._frames.send(frame)
-                except (trio.BrokenResourceError, trio.ClosedResourceError):
+                except trio.BrokenResourceError, trio.ClosedResourceError:
                     return  # the frames that have arrived are still worth reading
                 exchange.moved(len(frame))
                 self.scope.deadline = exchange.deadline
@@ -132,7 +132,7 @@ class _Conversation:
             frame = await self._frames.receive()
         except Oversize:
             self.failure = "oversize"
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             self.failure = "broken"
         else:
             if frame is not None:

@@ -44,7 +44,7 @@ async def watch_addresses(changed: Callable[[], None]) -> None:
         reports = close_when_forked(
             socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
         )
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         return  # another system, or one that forbids it
     with reports:
         try:

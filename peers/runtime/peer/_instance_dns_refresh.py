@@ -124,7 +124,7 @@ class HostNameWatch:
             try:
                 with self._life.acting(by_itself=True) as now:
                     self._registry.locate(name, ip, now)
-            except (Conflict, Unavailable):
+            except Conflict, Unavailable:
                 pass  # this peer publishes nothing now
         self._report(name, ip)
         self._due.set(name, trio.current_time() + (_PERIOD if ip else _PERIOD_UNKNOWN))

@@ -10,7 +10,7 @@ import logging
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -57,8 +57,6 @@ _START = 2.0
 _HARDLY = 0.25
 # The instances that an action changes before other tasks run, which takes 5 to 20 ms.
 _SLICE = 64
-
-T = TypeVar("T")
 
 
 class Lifecycle:
@@ -314,7 +312,7 @@ class Lifecycle:
             raise self.stopped_error()  # neither the disk nor another peer has the writes
         self._driver.drain()
 
-    async def act_in_slices(
+    async def act_in_slices[T](
         self, action: Callable[[Sequence[T], float], object], items: Sequence[T]
     ) -> None:
         """Call an action with a few items at a time, until the peer leaves or stops.

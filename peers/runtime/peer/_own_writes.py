@@ -91,7 +91,7 @@ class OwnWrites:
             return True
         try:
             remote_op = decode_remote_op(value)
-        except (RecordRefused, RecordUnknown):
+        except RecordRefused, RecordUnknown:
             return True  # it is from an earlier life
         me, own_key = self._gossip.name, instance_record_key(names_in(key, value))
         is_own = own_key in changed or own_key in self._gossip.parts[me].records

@@ -4,15 +4,13 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from types import TracebackType
-from typing import Any, Generic, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self
 from weakref import WeakSet
 
 import trio
 
 from gossamer.peers.model import HistoryEvent, KeyValue, Lookup
 from gossamer.peers.state.history import EventLog, Reader
-
-Found = TypeVar("Found")
 
 # The most tasks to wake in one pass of the event loop. If thousands of watches of a service ran in
 # the same pass, the peer would answer pings too late, and others would suspect it.
@@ -120,7 +118,7 @@ class _AnySubscription(Protocol):
     def close(self) -> None: ...
 
 
-class Following(Generic[Found]):
+class Following[Found]:
     """An endless iterator over states: the current one first, then one after each change.
 
     It has no backlog: a slow consumer misses intermediate states, but never the last one.
@@ -252,7 +250,7 @@ class _AnyReader(Protocol):
     def skip(self) -> None: ...
 
 
-class FollowingAll(Following[Found]):
+class FollowingAll[Found](Following[Found]):
     """Yields all that a reader returns, and not only the latest."""
 
     __slots__ = ("_reader",)
@@ -298,9 +296,6 @@ class EventWatch(FollowingAll[HistoryEvent]):
         super().__init__(log.subscribe, reader, alarm)
 
 
-Each = TypeVar("Each", bound=Following[Any])
-
-
 class Watches:
     """All watches of one peer, which end with it."""
 
@@ -309,7 +304,7 @@ class Watches:
         self._open: WeakSet[Following[Any]] = WeakSet()
         self._closed = False
 
-    def open(self, make: Callable[[Waker], Each]) -> Each:
+    def open[Each: Following[Any]](self, make: Callable[[Waker], Each]) -> Each:
         """Return the watch that `make` returns; it has ended already if all watches are closed."""
         watch = make(self._alarm)
         self._open.add(watch)

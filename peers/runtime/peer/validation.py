@@ -7,7 +7,6 @@ import os
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import trio
 
@@ -30,8 +29,6 @@ from ._security import NotChecked, describe_security, ring_in_variable
 
 _DISK_TIMEOUT = 5.0
 
-T = TypeVar("T")
-
 
 class _Checks:
     """Runs checks of one configuration, and collects their errors."""
@@ -41,7 +38,7 @@ class _Checks:
         self.threads = threads or FileThreads(in_place=True)
         self.errors: list[ConfigError] = []
 
-    async def run(
+    async def run[T](
         self, check: Callable[[PeerConfig], T], *files: str | os.PathLike[str] | None
     ) -> T | None:
         """Return the result of a check that reads these files; None after an error."""

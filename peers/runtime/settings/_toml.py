@@ -45,7 +45,7 @@ def place_of(path: str | os.PathLike[str], field: str | None) -> str:
     try:
         text = decode_text(read_file(Path(path), _SIZE_LIMIT))
         parse_toml(text)
-    except (OSError, BadText):  # the file has changed since it was read
+    except OSError, BadText:  # the file has changed since it was read
         return ""
     wanted = (field or "").partition(".")[0].replace("-", "_")
     for place, line in find_lines(text).items():

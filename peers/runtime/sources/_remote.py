@@ -214,7 +214,7 @@ def _read_after(text: str) -> float:
         seconds = (
             float(text) if text.isdecimal() else parsedate_to_datetime(text).timestamp() - time()
         )
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0.0
     return min(max(0.0, seconds), _AFTER_MOST)
 
@@ -224,7 +224,7 @@ def _message(data: bytes) -> str:
     try:
         found = json.loads(data)
         return str(found["message"])[:200]
-    except (ValueError, RecursionError, KeyError, TypeError):
+    except ValueError, RecursionError, KeyError, TypeError:
         return data[:200].decode(errors="replace").strip()
 
 

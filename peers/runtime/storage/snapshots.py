@@ -271,7 +271,7 @@ def _verifying(label: str) -> Iterator[None]:
         return
     except UnusableFile as error:
         reason = f"{NAME} {error}"
-    except (tarfile.TarError, zlib.error, BadGzipFile, EOFError, KeyError, TypeError):
+    except tarfile.TarError, zlib.error, BadGzipFile, EOFError, KeyError, TypeError:
         reason = "it is truncated, damaged or not a snapshot"
     except (ValueError, OverflowError, sqlite3.Error) as error:
         reason = str(error)

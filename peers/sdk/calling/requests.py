@@ -73,7 +73,7 @@ if TYPE_CHECKING:
         instance: Instance
         """The instance that responded; responses of other hosts lack this attribute."""
 
-    def _with_instance(
+    def _with_instance[**Given](
         method: Callable[Given, Response],
     ) -> Callable[[object], Callable[Given, _ServiceResponse]]:
         """Give a stub the arguments of a method, and a response that has `instance`."""

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from functools import lru_cache
 from math import ceil
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 from gossamer.gossip import show_value
 from gossamer.peers.balancing.balancer import has_errno
@@ -28,11 +28,11 @@ from gossamer.peers.balancing.policies import (
 )
 from gossamer.peers.model import BadInput
 
-SilenceOption: TypeAlias = tuple[int | None, int | None] | None
+type SilenceOption = tuple[int | None, int | None] | None
 # A socket option's level and name.
-_Option: TypeAlias = tuple[int, int]
+type _Option = tuple[int, int]
 # The options that were set on a socket, with their values.
-_Options: TypeAlias = frozenset[tuple[_Option, int]]
+type _Options = frozenset[tuple[_Option, int]]
 
 SILENT_HOST = "the instance's host has stopped responding"
 _SMALL_BODY = 32_768

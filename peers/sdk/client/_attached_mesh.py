@@ -6,7 +6,7 @@ import threading
 from dataclasses import fields as fields_of
 from datetime import datetime
 from time import monotonic, time
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, NoReturn, Unpack
 
 from gossamer.peers.api_client import ApiRequest
 from gossamer.peers.inputs import routes
@@ -40,9 +40,6 @@ if TYPE_CHECKING:
     from gossamer.peers.model.regions import RegionInfo
 
     from ._attached_streams import AttachedBroadcastWatch, AttachedEventWatch
-
-
-Result = TypeVar("Result")
 
 
 def _for_members(name: str, remedy: str) -> property:
@@ -130,7 +127,7 @@ class AttachedMesh(AttachedServices):
         """Ask the peer for all members; without a peer, return the last list."""
         return self._list(requests.members(), None)
 
-    def _list(self, request: ApiRequest[Result], key: object) -> Result:
+    def _list[Result](self, request: ApiRequest[Result], key: object) -> Result:
         try:
             found: Any = self._attachment.ask(request)
         except Unavailable as error:

@@ -13,7 +13,7 @@ from contextlib import closing, suppress
 from functools import partial, wraps
 from time import monotonic
 from types import TracebackType
-from typing import Any, Concatenate, Generic, NamedTuple, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, NamedTuple, Self
 
 from gossamer.gossip import set_module
 from gossamer.peers.api_client import ApiRequest, ConnectionSettings
@@ -36,10 +36,6 @@ from ._failover import NoAnswer, PeerFailover, Unreachable, read_reply
 from ._leases import Leases
 from ._peer_connection import PeerConnection
 from ._replica import Replica, Topic
-from ._requests import Result
-
-Found = TypeVar("Found")
-Given = ParamSpec("Given")
 
 # In seconds: the longest wait for a first answer, if it stops an event loop.
 _IN_LOOP = 0.25
@@ -48,7 +44,7 @@ _SLOW = 30.0
 _STOPPED = Reason("stopped", "this program is no longer attached: its results are stale")
 
 
-class Wait(NamedTuple, Generic[Found]):
+class Wait[Found](NamedTuple):
     """A waiting call, which threads block for and event loops await."""
 
     is_done: Callable[[], bool]
@@ -229,17 +225,19 @@ class Attachment:
         finally:
             self.replica.remove_waiter(wake)
 
-    def block_for(self, wait: Wait[Found], limit: float | None) -> Found:
+    def block_for[Found](self, wait: Wait[Found], limit: float | None) -> Found:
         """Return the result of a waiting call; raises `WaitTimeout` or `Unavailable`."""
         self._check_wait(self.wait(wait.is_done, seconds(limit)), limit, wait)
         return wait.result()
 
-    async def await_for(self, wait: Wait[Found], limit: float | None) -> Found:
+    async def await_for[Found](self, wait: Wait[Found], limit: float | None) -> Found:
         """As `block_for`, on asyncio or trio."""
         self._check_wait(await self.wait_async(wait.is_done, seconds(limit)), limit, wait)
         return wait.result()
 
-    def _check_wait(self, is_in_time: bool, timeout: float | None, wait: Wait[Found]) -> None:
+    def _check_wait[Found](
+        self, is_in_time: bool, timeout: float | None, wait: Wait[Found]
+    ) -> None:
         """Raise if a wait has ended by `close`, or by its timeout."""
         if self.is_closed:
             raise stopped()
@@ -250,7 +248,7 @@ class Attachment:
 
     # Requests
 
-    def ask(self, request: ApiRequest[Result]) -> Result:
+    def ask[Result](self, request: ApiRequest[Result]) -> Result:
         """Send a request, and return its result."""
         if request.is_personal and len(self.peers.in_order()) > 1:
             raise BadInput("peers", "this operation is for one peer: attach to only its address")
@@ -261,7 +259,7 @@ class Attachment:
             return self.ask_aside(request)
         return link.finish(link.submit(request, self.access.timeout))
 
-    def ask_aside(self, request: ApiRequest[Result], timeout: float = math.inf) -> Result:
+    def ask_aside[Result](self, request: ApiRequest[Result], timeout: float = math.inf) -> Result:
         """Send a request that may take long over a second connection, so that changes go on."""
         with closing(self.connect(min(max(timeout, 0.001), _SLOW + request.waits))) as connection:
             try:
@@ -320,7 +318,7 @@ def _arguments(error: Any) -> tuple[Any, ...]:
     return (error.field, str(error)) if isinstance(error, BadInput) else (str(error), error.field)
 
 
-def request_method(
+def request_method[**Given, Result](
     describe: Callable[Given, ApiRequest[Result]],
 ) -> Callable[Concatenate[Any, Given], Result]:
     """Return a method that sends a request, as that of a `Client` does."""
@@ -334,7 +332,7 @@ def request_method(
     return ask
 
 
-def converted(
+def converted[**Given, Result, Found](
     describe: Callable[Given, ApiRequest[Result]], convert: Callable[[Result], Found]
 ) -> Callable[Given, ApiRequest[Found]]:
     """Return a function that describes the same request, with another type of result."""
@@ -371,7 +369,7 @@ def seconds(timeout: object, field: str = "timeout") -> float:
     raise BadInput(field, f"{field} must be a number of seconds, not {timeout!r}")
 
 
-class AttachedFollowing(ABC, Generic[Found]):
+class AttachedFollowing[Found](ABC):
     """Makes a watch of an attached program an iterator of both kinds, and a context manager."""
 
     _attachment: Attachment
@@ -422,7 +420,7 @@ class AttachedFollowing(ABC, Generic[Found]):
         self.close()
 
 
-class AttachedWatch(AttachedFollowing[Found]):
+class AttachedWatch[Found](AttachedFollowing[Found]):
     """An endless iterator, for `for` and `async for`: the current state, then each change.
 
     A slow reader skips intermediate states, never the last one.

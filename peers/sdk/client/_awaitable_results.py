@@ -6,14 +6,12 @@ results at once. These results serve code of both styles.
 
 from collections.abc import Generator
 from dataclasses import fields
-from typing import Any, TypeVar
+from typing import Any
 
 from gossamer.peers.model import KeyValue
 
-Item = TypeVar("Item")
 
-
-class AwaitableTuple(tuple[Item, ...]):
+class AwaitableTuple[Item](tuple[Item, ...]):
     """A tuple; awaiting it gives a plain one."""
 
     __slots__ = ()

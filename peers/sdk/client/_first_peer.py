@@ -64,7 +64,7 @@ class ReturnProbe:
                     received += next(chunks)
             hello, state = map(parse_document, received.split(b"\n")[:2])
             effects = effects_of(reason["code"] for reason in state["synced"])
-        except (OSError, ValueError, LookupError, TypeError, StopIteration):
+        except OSError, ValueError, LookupError, TypeError, StopIteration:
             return False
         is_cut_off = effects & (Effect.WITHOUT_MESH | Effect.MAYBE_PARTITIONED)
         return not is_cut_off and not hello.get("unfound")

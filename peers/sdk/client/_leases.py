@@ -48,7 +48,6 @@ from . import _requests as requests
 from ._failover import refusal
 from ._peer_connection import CATCH_UP, PeerConnection, log
 from ._replica import Replica, Topic
-from ._requests import Result
 from ._threads import DaemonThread
 
 if TYPE_CHECKING:
@@ -409,7 +408,7 @@ class Leases:
                 requests.set_status(seen.service, seen.id, status, reason=reason, expires=left)
             )
 
-    def _ask(self, request: ApiRequest[Result]) -> Result:
+    def _ask[Result](self, request: ApiRequest[Result]) -> Result:
         return self._link.finish(self._link.submit(request, self._timeout))
 
     def _note_failure(self, lease: Lease, error: GossamerError) -> None:

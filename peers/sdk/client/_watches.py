@@ -3,7 +3,7 @@
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator
 from contextlib import suppress
-from typing import Any, Generic, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 
 import httpx
 
@@ -24,10 +24,8 @@ from ._failover import PeerFailover
 from ._httpx_transport import ASYNC_ERRORS, failure_of, reply_of, request_of
 from ._kv_requests import value_of
 
-Found = TypeVar("Found")
 
-
-class WatchSource(NamedTuple, Generic[Found]):
+class WatchSource[Found](NamedTuple):
     """The stream that a watch reads, and how it reads events."""
 
     request: routes.RequestLine | ApiRequest[None]
@@ -41,7 +39,7 @@ class WatchSource(NamedTuple, Generic[Found]):
     """Returns the results of an event that has an id and no data."""
 
 
-class _ResumedStream(Generic[Found]):
+class _ResumedStream[Found]:
     """A stream of events from one peer; if that peer stops, the next one continues it."""
 
     def __init__(self, peers: PeerFailover, stream: WatchSource[Found], timeout: float) -> None:
@@ -80,7 +78,7 @@ class _ResumedStream(Generic[Found]):
             self._peers.pass_over(self._server)
 
 
-class ClientFollowing(_ResumedStream[Found]):
+class ClientFollowing[Found](_ResumedStream[Found]):
     """An endless iterator over a stream, for programs with threads."""
 
     def __init__(
@@ -203,7 +201,7 @@ class ClientBroadcastWatch(ClientFollowing[Broadcast], _BroadcastPlace):
         return self
 
 
-class AsyncClientFollowing(_ResumedStream[Found]):
+class AsyncClientFollowing[Found](_ResumedStream[Found]):
     """As `ClientFollowing`, for `async for`."""
 
     def __init__(

@@ -1,7 +1,7 @@
 """Registers a Django project while a server runs it."""
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, TypeVar, Unpack, cast
+from typing import TYPE_CHECKING, Any, Unpack, cast
 
 from gossamer.peers.model import ServiceFields
 from gossamer.peers.runtime.settings import PeerConfig
@@ -14,7 +14,6 @@ from .serving import ServedApplication
 if TYPE_CHECKING:
     from gossamer.peers.sdk.embedding import ThreadedPeer
 
-A = TypeVar("A", bound=Callable[..., Any])
 
 peer = cast("ThreadedPeer", project_handle)
 """The peer of `register`; modules may import it and make clients with it before that call.
@@ -24,7 +23,7 @@ In a task or a management command, its first use reads the configuration from th
 """
 
 
-def register(
+def register[A: Callable[..., Any]](
     application: A,
     peer: "PeerConfig | ThreadedPeer | Attached",
     service: str,

@@ -23,7 +23,7 @@ from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, MutableMapping, Sized
 from contextlib import suppress
 from math import ceil, inf
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from gossamer.gossip import BoundedMap
 from gossamer.peers.model.failing import STUCK_AFTER, Counts, Outcome, Result
@@ -33,7 +33,6 @@ from .options import HelperOptions
 if TYPE_CHECKING:
     from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
-_T = TypeVar("_T")
 AsgiApplication = Callable[[Any, Any, Any], Awaitable[None]]
 
 # The rule needs shares, not exact numbers, so it gets about this many outcomes at a time.
@@ -208,7 +207,7 @@ class _RouteHistory:
             self._expires_at = now + _SLOWEST_KEPT
 
 
-def _latest(items: list[_T], share: float) -> list[_T]:
+def _latest[T](items: list[T], share: float) -> list[T]:
     return items[len(items) - ceil(share * len(items)) :]
 
 

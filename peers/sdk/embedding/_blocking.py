@@ -26,9 +26,9 @@ from gossamer.peers.runtime.peer import Peer, refuse_trio
 from gossamer.peers.runtime.settings import PeerConfig, WebServer
 from gossamer.peers.sdk.program_exit import is_exiting_by_failure
 
-from ._peer_methods import EventWatchMethods, Found, PeerMethods, RemoteKeyValues, WatchMethods
+from ._peer_methods import EventWatchMethods, PeerMethods, RemoteKeyValues, WatchMethods
 from ._proxies import BlockingProxy
-from ._thread import Held, PeerThread, close_when_reloading, peer_thread
+from ._thread import PeerThread, close_when_reloading, peer_thread
 from ._thread_bridge import ThreadBridge
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ else:
     Handle = object
 
 
-class _ThreadedFollowing(WatchMethods[Found], BlockingProxy):
+class _ThreadedFollowing[Found](WatchMethods[Found], BlockingProxy):
     def __iter__(self) -> Self:
         return self
 
@@ -330,7 +330,7 @@ def run_in_thread(config: PeerConfig, *, network: Network | None = None) -> Iter
         peer.close()
 
 
-def await_start(thread: PeerThread[Held]) -> tuple[Held, ThreadBridge]:
+def await_start[Held](thread: PeerThread[Held]) -> tuple[Held, ThreadBridge]:
     """Return the peer or mesh of a thread once it runs; raise the error if it cannot start."""
     try:
         return thread.started.result()
@@ -339,7 +339,7 @@ def await_start(thread: PeerThread[Held]) -> tuple[Held, ThreadBridge]:
         raise
 
 
-def end(thread: PeerThread[Held]) -> None:
+def end[Held](thread: PeerThread[Held]) -> None:
     """Make the peers of a thread leave, and return when the thread has ended or is given up."""
     ended = thread.stop()
     # A second Ctrl-C ends the program here, and the thread with it.

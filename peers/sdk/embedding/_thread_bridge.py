@@ -11,13 +11,11 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import Future, InvalidStateError
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
 from gossamer.peers.model import Unavailable, forked
-
-Result = TypeVar("Result")
 
 # The value of `at_end` for calls that raise once the thread has ended.
 RAISE: Any = object()
@@ -42,7 +40,7 @@ class ThreadBridge:
         self._has_responded = True
         self._is_stuck = self.is_abandoned = False
 
-    def call(
+    def call[Result](
         self, function: Callable[[], Result], at_end: Result = RAISE, *, reads: bool = False
     ) -> Result:
         """Call a function in the peer's thread, and return its result; blocks the caller meanwhile.
@@ -77,7 +75,7 @@ class ThreadBridge:
         finally:
             del self._calls[outcome]
 
-    def start(
+    def start[Result](
         self,
         function: Callable[[], Awaitable[Result]],
         at_end: Result = RAISE,
@@ -187,7 +185,7 @@ class ThreadBridge:
         )
 
 
-def _end(outcome: Future[Result], at_end: Result, error: Unavailable) -> None:
+def _end[Result](outcome: Future[Result], at_end: Result, error: Unavailable) -> None:
     if at_end is RAISE:
         _fail(outcome, error)
     else:
@@ -195,11 +193,11 @@ def _end(outcome: Future[Result], at_end: Result, error: Unavailable) -> None:
 
 
 # The caller may have cancelled the future in the same moment.
-def set_result(outcome: Future[Result], result: Result) -> None:
+def set_result[Result](outcome: Future[Result], result: Result) -> None:
     with suppress(InvalidStateError):
         outcome.set_result(result)
 
 
-def _fail(outcome: Future[Result], error: BaseException) -> None:
+def _fail[Result](outcome: Future[Result], error: BaseException) -> None:
     with suppress(InvalidStateError):
         outcome.set_exception(error)

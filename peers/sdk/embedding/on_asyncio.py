@@ -24,16 +24,16 @@ from gossamer.peers.runtime.network import Network
 from gossamer.peers.runtime.peer import Peer, runs_trio
 from gossamer.peers.runtime.settings import PeerConfig
 
-from ._peer_methods import EventWatchMethods, Found, PeerMethods, RemoteKeyValues, WatchMethods
+from ._peer_methods import EventWatchMethods, PeerMethods, RemoteKeyValues, WatchMethods
 from ._proxies import AsyncioProxy
-from ._thread import Held, PeerThread, peer_thread
+from ._thread import PeerThread, peer_thread
 from ._thread_bridge import ThreadBridge, set_result
 
 if TYPE_CHECKING:
     from gossamer.peers.model.broadcasts import Broadcast  # noqa: F401 - a base class names it
 
 
-class _AsyncioFollowing(WatchMethods[Found], AsyncioProxy):
+class _AsyncioFollowing[Found](WatchMethods[Found], AsyncioProxy):
     def __aiter__(self) -> Self:
         return self
 
@@ -208,7 +208,7 @@ async def open_peer(
 
 
 @asynccontextmanager
-async def hold(thread: PeerThread[Held]) -> AsyncIterator[tuple[Held, ThreadBridge]]:
+async def hold[Held](thread: PeerThread[Held]) -> AsyncIterator[tuple[Held, ThreadBridge]]:
     """Run a thread for as long as the block lasts, and give the block its peer or mesh."""
     try:
         await _done(thread.started)

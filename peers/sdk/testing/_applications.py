@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager, nullcontext, suppress
 from functools import partial
 from io import BytesIO
 from math import inf
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 from urllib.parse import unquote_to_bytes
 
 import trio
@@ -20,7 +20,7 @@ from gossamer.peers.sdk.embedding import AsyncioProxy
 from ._http import Exchange, Message
 from ._loop import MeshLoop
 
-AsgiLoop: TypeAlias = asyncio.AbstractEventLoop | Literal["mesh", "own"]
+type AsgiLoop = asyncio.AbstractEventLoop | Literal["mesh", "own"]
 """Where an ASGI application runs: on a test's asyncio loop, the mesh's loop, or its own."""
 
 # In seconds: for open requests, and then for the lifespan's shutdown.

@@ -5,7 +5,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import ExitStack, asynccontextmanager, closing, suppress
 from contextvars import ContextVar
 from math import inf
-from typing import TypeVar
 
 import trio
 from trio.testing import MockClock
@@ -13,8 +12,6 @@ from trio.testing import MockClock
 from gossamer.peers.model import WrongLoop
 from gossamer.peers.sdk.contrib.simulated import open_meshes
 from gossamer.peers.sdk.embedding import AsyncioProxy, BlockingProxy, ThreadBridge
-
-Result = TypeVar("Result")
 
 # Identifies a thread of `MeshLoop.in_thread`; None in all others.
 _own_thread = ContextVar[object]("own_thread", default=None)
@@ -46,13 +43,13 @@ class MeshLoop(trio.abc.Instrument):
         """Whether the caller runs in this loop."""
         return threading.get_ident() == self._thread
 
-    async def run(self, function: Callable[[], Awaitable[Result]]) -> Result:
+    async def run[Result](self, function: Callable[[], Awaitable[Result]]) -> Result:
         """Await a function in this loop, from any loop of asyncio or trio."""
         if self.is_current:
             return await function()
         return await AsyncioProxy._wait(lambda: self.bridge.start(function))
 
-    def block_on(self, function: Callable[[], Awaitable[Result]]) -> Result:
+    def block_on[Result](self, function: Callable[[], Awaitable[Result]]) -> Result:
         """Run a function in this loop, and block the calling thread meanwhile."""
         if self.is_current:
             raise WrongLoop(

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 from inspect import ismethod
-from typing import Any, Generic, Self, TypeVar, cast
+from typing import Any, Self, cast
 
 from gossamer.peers.model.api import Operation, Operations, Runs
 from gossamer.peers.runtime.peer import Peer
@@ -33,8 +33,6 @@ _MESH: Operations = {
     "serve": Operation(Runs.WAITS, late="the application has not started"),
     "restart": Operation(Runs.WAITS, late="peer {peer} has not started"),
 }
-
-AnyPeer = TypeVar("AnyPeer", bound=PeerMethods)
 
 
 class _InMeshThread:
@@ -67,7 +65,7 @@ class _InMeshThread:
         return _InMeshThread(value, self._bridge) if isinstance(value, Fabric | Guard) else value
 
 
-class MeshMethods(ThreadProxy[MemoryMesh], Generic[AnyPeer]):
+class MeshMethods[AnyPeer: PeerMethods](ThreadProxy[MemoryMesh]):
     """The methods of `MemoryMesh`, for tests that do not run on trio."""
 
     _operations = _MESH

@@ -207,7 +207,7 @@ class Broadcasts:
         if (value := part.records.get(key_of(life, number))) is not None:
             try:
                 sent, name, payload = read_broadcast(value)
-            except (RecordRefused, RecordUnknown):
+            except RecordRefused, RecordUnknown:
                 return _Unread(Sent(1 << 60, 1 << 60), number)  # its time is unknown
             return _Unread(sent, number, name, payload)
         with suppress(KeyError, RecordRefused, RecordUnknown):

@@ -13,7 +13,7 @@ the mesh had of it. So deletions in the mesh win later, however often the peer w
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from gossamer.gossip import (
     Address,
@@ -57,8 +57,6 @@ from ._local_metadata import (
 )
 from ._saved_state import SavedState
 from ._schedule import Schedule
-
-K = TypeVar("K")
 
 WRITE_DELAY = 0.05
 """The seconds for which a disk gathers local changes into one write."""
@@ -286,7 +284,7 @@ class Journal:
         """Whether `finish_join` is due before the next write of the local part."""
         return self._head is not None and self._gossip.joined and self._gossip.knows_mesh
 
-    def finish_join(self, set_aside: Mapping[K, SavedState], now: float) -> K | None:
+    def finish_join[K](self, set_aside: Mapping[K, SavedState], now: float) -> K | None:
         """Restore the latest own records from earlier stays in this mesh; return their key.
 
         As with a restored backup, a later state that the mesh has of the part wins.

@@ -1,12 +1,9 @@
 """A read-only view of two mappings."""
 
 from collections.abc import Iterator, Mapping
-from typing import TypeVar
-
-V = TypeVar("V")
 
 
-class LayeredMapping(Mapping[str, V]):
+class LayeredMapping[V](Mapping[str, V]):
     """Two mappings as one; the first one wins."""
 
     def __init__(self, first: Mapping[str, V], second: Mapping[str, V]) -> None:

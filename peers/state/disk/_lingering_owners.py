@@ -54,7 +54,7 @@ def read_lingering(kept: StoredState) -> dict[str, LingeringOwner]:
             for name, host, port, instances, *_ in rows
             if name not in kept.members
         }
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return {}
 
 

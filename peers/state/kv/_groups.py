@@ -56,7 +56,7 @@ def _read_marker(data: bytes) -> _Marker:
     """Return what a marker lists; older peers accept any content, so none is refused."""
     try:
         (_, _, listed, ttl_ms), _ = read_items(data, 4, large=True)
-    except (RecordRefused, RecordUnknown):
+    except RecordRefused, RecordUnknown:
         return _Marker({})
     pairs = listed.items() if type(listed) is dict else ()
     stamps = {key: stamp for key, stamp in pairs if type(key) is str and type(stamp) is int}

@@ -3,12 +3,9 @@
 from collections.abc import Hashable, Iterator
 from heapq import heapify, heappop, heappush
 from math import inf
-from typing import Generic, TypeVar
-
-K = TypeVar("K", bound=Hashable)
 
 
-class Deadlines(Generic[K]):
+class Deadlines[K: Hashable]:
     """A time for each key, and the earliest of these times; `set` costs O(log n)."""
 
     def __init__(self) -> None:

@@ -35,5 +35,5 @@ def has_lasting(operations: Iterable[Operation]) -> bool:
 def _is_permanent(value: bytes) -> bool:
     try:
         return may_be_permanent(value) and decode_record(value).permanent
-    except (RecordRefused, RecordUnknown):
+    except RecordRefused, RecordUnknown:
         return False

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
 from itertools import islice
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from gossamer.gossip import VALUE_LIMIT, Capacity
 from gossamer.peers.state.records import RecordRefused, RecordUnknown
@@ -27,10 +27,9 @@ _PACK_COST, _ROW_COST = 28, 18
 _TRIED = 16
 # The names of what was left out must fit into a record.
 _NAME_LENGTH = 128
-_T = TypeVar("_T")
 
 
-def take(queue: dict[_T, None], most: int) -> list[_T]:
+def take[T](queue: dict[T, None], most: int) -> list[T]:
     """Remove the first items of a queue, and return them."""
     found = [*islice(queue, max(most, 0))]
     for each in found:

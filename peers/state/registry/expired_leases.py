@@ -81,7 +81,7 @@ class ExpiredLeases:
                 try:
                     if may_return(restoration.expired) and self._restore(restoration, now):
                         restored.append(restoration.expired)
-                except (GossamerError, RecordTooLarge):
+                except GossamerError, RecordTooLarge:
                     self._own.unpublished += 1  # its client will register again
         return restored
 

@@ -209,7 +209,7 @@ def _lock(descriptor: int, *, wait: bool) -> bool:
         import fcntl
 
         fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
-    except (ImportError, OSError):
+    except ImportError, OSError:
         return False
     return True
 

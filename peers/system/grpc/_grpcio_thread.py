@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from errno import EADDRINUSE
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
 import grpc
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
 
     from ._server import GrpcHost
 
-Result = TypeVar("Result")
 _Context = grpc.aio.ServicerContext[bytes, bytes]
 
 # In seconds, at the end: for streams to send their last messages.
@@ -235,7 +234,7 @@ class GrpcioServer(grpc.GenericRpcHandler):
         assert self._to_loop is not None, "the loop has not begun"
         return self._to_loop
 
-    async def _in_trio(self, function: Callable[[], Awaitable[Result]]) -> Result:
+    async def _in_trio[Result](self, function: Callable[[], Awaitable[Result]]) -> Result:
         """Run a function in trio's thread, and return its result."""
         outcome: asyncio.Future[Result] = asyncio.get_running_loop().create_future()
         scope, to_loop = trio.CancelScope(), self._into_loop

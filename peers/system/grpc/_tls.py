@@ -84,7 +84,7 @@ class TlsProxy:
         try:
             with scope:
                 await self._pass_on(stream, scope)
-        except* (OSError, trio.BrokenResourceError, trio.TooSlowError):
+        except* OSError, trio.BrokenResourceError, trio.TooSlowError:
             pass  # the client has gone, or does not read
         except* Exception:  # noqa: BLE001 - one client must not end a peer, whatever it sends
             _log.exception("a connection failed")

@@ -118,7 +118,7 @@ class Connection:
                 # It may still be shed meanwhile.
                 with trio.CancelScope() as self._scope:
                     await self._give_up()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass  # the client is gone
         finally:
             self._others.remove(self)
@@ -129,7 +129,7 @@ class Connection:
         try:
             with trio.move_on_after(self._limits.linger_time):
                 await self._refuse(error)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass
         finally:
             await trio.aclose_forcefully(self._stream)
@@ -424,7 +424,7 @@ class Connection:
                 self._feed(data)
                 if on_input is not None:
                     on_input()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass
         waiting.cancel()
 
@@ -461,7 +461,7 @@ class Connection:
         """Return whether the stream is complete; a broken one must not end like a complete one."""
         try:
             await write(self._send_piece)
-        except (HttpError, trio.BrokenResourceError, trio.ClosedResourceError):
+        except HttpError, trio.BrokenResourceError, trio.ClosedResourceError:
             return False  # the client may not go on, or is gone
         except Exception:  # noqa: BLE001 - as above; only closing can show it
             self._failed("streaming")

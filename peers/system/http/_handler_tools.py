@@ -9,7 +9,7 @@ for a change it must not be.
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial, wraps
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import trio
 
@@ -129,10 +129,7 @@ def read_securing(request: Request) -> tuple[bool | None, int | None]:
     return read_flag(query, "durable") if "durable" in query else None, replicas
 
 
-Error = TypeVar("Error", bound=Exception)
-
-
-def translating(
+def translating[Error: Exception](
     handler: Handler, kind: type[Error], as_http: Callable[[Error], HttpError]
 ) -> Handler:
     """Wrap a handler, to turn errors of a kind into HTTP's, also in answers that wait."""
@@ -156,14 +153,11 @@ def translating(
     return handle
 
 
-T = TypeVar("T")
-
-
 def _comment() -> bytes:
     return b": still here\n\n"
 
 
-async def next_event(
+async def next_event[T](
     watch: AsyncIterator[T],
     keep_alive: float,
     send: Send,

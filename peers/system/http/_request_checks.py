@@ -135,7 +135,7 @@ class RequestAdmission:
                 self.check_caller()
                 self._has_all_rights = not (self.can_lose_rights or self._client.encrypted)
             response = prepared.respond()
-        except (HttpError, GossamerError):
+        except HttpError, GossamerError:
             response = None  # the mount words the refusal
         if response is None:
             self._prepared.discard(prepared, self._client)

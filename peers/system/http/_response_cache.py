@@ -2,7 +2,7 @@
 
 from collections import OrderedDict
 from collections.abc import Callable, Generator, Hashable
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 import trio
 
@@ -23,13 +23,11 @@ class Cacheable(Protocol):
         ...
 
 
-CacheKey = TypeVar("CacheKey", bound=Hashable)
-Answer = TypeVar("Answer", bound=Cacheable)
-Making = Generator[None, None, Answer]
+type Making[Answer: Cacheable] = Generator[None, None, Answer]
 """It yields after each slice, and returns the answer."""
 
 
-class ResponseCache(Generic[CacheKey, Answer]):
+class ResponseCache[CacheKey: Hashable, Answer: Cacheable]:
     """A cache of answers by question.
 
     It is bounded in number and in bytes, and drops the least recently used answer first.
@@ -119,7 +117,7 @@ class ResponseCache(Generic[CacheKey, Answer]):
         self._once.pop(question, None)
 
 
-async def _finish(making: Making[Answer]) -> Answer:
+async def _finish[Answer: Cacheable](making: Making[Answer]) -> Answer:
     while True:
         try:
             next(making)

@@ -135,7 +135,7 @@ class StateFile:
             lost = int(self._path.read_bytes())
         except FileNotFoundError:
             lost = 0
-        except (OSError, ValueError):
+        except OSError, ValueError:
             pass
         self.mark()
         return lost if self.is_marked else None

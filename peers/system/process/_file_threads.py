@@ -17,7 +17,7 @@ from contextlib import suppress
 from math import inf
 from pathlib import Path
 from time import monotonic, time
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import trio
 
@@ -38,8 +38,6 @@ BRIEF_BLOCK = 0.1
 _QUICK = 0.002
 _CHECK_INTERVAL = 0.01
 
-T = TypeVar("T")
-
 
 class FileTimeout(OSError):
     """A file has not responded in time."""
@@ -51,7 +49,7 @@ class FileTimeout(OSError):
         return f"{self.filename} cannot be read: {self.strerror}"
 
 
-class _Access(Generic[T]):
+class _Access[T]:
     """One call of a function that uses a file."""
 
     _value: T
@@ -148,7 +146,7 @@ class FileThreads:
         since = time() - max(ages.values())
         return FailingComponent(self._component, True, len(ages), since, reason)
 
-    async def run(self, file: str, function: Callable[[], T]) -> T:
+    async def run[T](self, file: str, function: Callable[[], T]) -> T:
         """Return the result of a function that uses a file; raises its error, or `FileTimeout`."""
         while earlier := self._unfinished(file):
             await earlier.wait()
@@ -158,7 +156,7 @@ class FileThreads:
         await access.wait()
         return access.result()
 
-    async def run_all(self, functions: Mapping[str, Callable[[], T]]) -> list[Callable[[], T]]:
+    async def run_all[T](self, functions: Mapping[str, Callable[[], T]]) -> list[Callable[[], T]]:
         """As `run` for many files, which share a thread while they respond.
 
         For each file, return a function that returns its result, or raises its error.
@@ -184,7 +182,7 @@ class FileThreads:
         for probe in probes:
             probe.block(_PROBE_TIMEOUT)
 
-    def call(self, file: str, function: Callable[[], T], timeout: float = _TIMEOUT) -> T:
+    def call[T](self, file: str, function: Callable[[], T], timeout: float = _TIMEOUT) -> T:
         """As `run`, but it blocks the loop: call `probe` first, or give a short timeout."""
         if earlier := self._unfinished(file):
             earlier.block(BRIEF_BLOCK)
@@ -198,16 +196,16 @@ class FileThreads:
         access = self._accesses.get(file)
         return None if access is None or access.is_done else access
 
-    def _track(self, started: list[_Access[T]]) -> None:
+    def _track[T](self, started: list[_Access[T]]) -> None:
         accesses = (*self._accesses.values(), *started)
         self._accesses = {access.file: access for access in accesses if not access.is_done}
 
-    def _start(self, access: _Access[T]) -> _Access[T]:
+    def _start[T](self, access: _Access[T]) -> _Access[T]:
         self._track([access])
         self._add_thread(deque([access]))
         return access
 
-    def _add_thread(self, queue: deque[_Access[T]]) -> None:
+    def _add_thread[T](self, queue: deque[_Access[T]]) -> None:
         def work() -> None:
             for access in _drain(queue):
                 access.run()
@@ -225,7 +223,7 @@ class FileThreads:
                 access.end(FileTimeout(access.file, f"{MAX_THREADS} other files do not respond"))
 
 
-def _drain(queue: deque[T]) -> Iterator[T]:
+def _drain[T](queue: deque[T]) -> Iterator[T]:
     """Yield the items that no other thread takes first."""
     with suppress(IndexError):
         while True:

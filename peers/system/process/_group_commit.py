@@ -5,14 +5,10 @@ Only a server defers commits, and it responds after them, so no caller sees a di
 """
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 import trio
 
 MAX_GROUP = 16
-
-Request = TypeVar("Request")
-Response = TypeVar("Response")
 
 
 class GroupCommit:
@@ -23,7 +19,9 @@ class GroupCommit:
         self._may_defer = False
         self._subjects: set[str] = set()
 
-    async def handle(self, handler: Callable[[Request], Response], request: Request) -> Response:
+    async def handle[Request, Response](
+        self, handler: Callable[[Request], Response], request: Request
+    ) -> Response:
         """Call a handler, and return when its writes are committed."""
         self._may_defer = True
         try:
@@ -34,7 +32,7 @@ class GroupCommit:
                 await trio.lowlevel.cancel_shielded_checkpoint()
                 self._flush()
 
-    async def handle_in_groups(
+    async def handle_in_groups[Request](
         self, handler: Callable[[Sequence[Request]], bool], writes: Sequence[Request]
     ) -> None:
         """Handle one group at a time until the handler returns False; other tasks run between."""

@@ -9,7 +9,7 @@ import gc
 import os
 import socket
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
@@ -34,10 +34,9 @@ def collect_rarely() -> None:
     gc.set_threshold(*_THRESHOLDS)
 
 
-AnySocket = TypeVar("AnySocket", socket.socket, trio.socket.SocketType)
-
-
-def close_when_forked(opened: AnySocket) -> AnySocket:
+def close_when_forked[AnySocket: (socket.socket, trio.socket.SocketType)](
+    opened: AnySocket,
+) -> AnySocket:
     """Close the copies of a socket in forked processes; return the socket."""
     return when_forked(opened, _close)
 

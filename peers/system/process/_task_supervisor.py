@@ -16,7 +16,7 @@ from dataclasses import replace
 from math import inf
 from pathlib import Path
 from traceback import extract_tb
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import trio
 
@@ -52,9 +52,6 @@ _FATAL = (MemoryError, trio.TrioInternalError, trio.RunFinishedError)
 
 # The number of problems of a component that a sentence lists.
 _LISTED = 3
-
-R = TypeVar("R")
-T = TypeVar("T")
 
 
 class ReportsProblems(Protocol):
@@ -110,7 +107,7 @@ class Supervisor:
             key, labels = f"{FAILURES.key}_{name}", (("component", name),)
             yield Metric(replace(FAILURES, key=key, labels=labels), each.failures)
 
-    async def keep(self, name: str, run: Callable[[], Awaitable[R]]) -> R:
+    async def keep[R](self, name: str, run: Callable[[], Awaitable[R]]) -> R:
         """Run a component until it returns, and restart it after each error; return the result."""
 
         async def serve(task_status: trio.TaskStatus[None]) -> R:
@@ -119,7 +116,7 @@ class Supervisor:
 
         return await self.serve(name, serve)
 
-    async def serve(
+    async def serve[T, R](
         self,
         name: str,
         serve: Callable[[trio.TaskStatus[T]], Awaitable[R]],
@@ -189,7 +186,7 @@ class _Component:
             self._well_at = self._wall() + _WELL_AFTER
 
 
-class _Start(trio.TaskStatus[T]):
+class _Start[T](trio.TaskStatus[T]):
     """Reports the first start of a task to the starter, and later ones to the component."""
 
     def __init__(self, starter: trio.TaskStatus[T], component: _Component) -> None:

@@ -2,9 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import NamedTuple
 
 
 class Turn(NamedTuple):
@@ -61,7 +59,7 @@ def shrink(plan: Plan, subject: str, fails: Callable[[Plan], Sequence[Turn] | No
     return replace(plan, turns=turns)
 
 
-def _minimize(items: tuple[T, ...], fails: Callable[[tuple[T, ...]], bool]) -> tuple[T, ...]:
+def _minimize[T](items: tuple[T, ...], fails: Callable[[tuple[T, ...]], bool]) -> tuple[T, ...]:
     """Remove ever smaller chunks of the items, as in delta debugging (Zeller, Hildebrandt 2002)."""
     size = len(items)
     while size > 0:

@@ -1,14 +1,11 @@
 from math import inf
-from typing import TypeVar
 
 from hypothesis import given, strategies as st
 
 from gossamer.gossip.util import Timer, Timers
 
-Word = TypeVar("Word")
 
-
-def noting(timers: Timers, seen: list[Word], when: float, word: Word) -> Timer:
+def noting[Word](timers: Timers, seen: list[Word], when: float, word: Word) -> Timer:
     """Set a timer that appends its word to `seen`."""
     return timers.at(when, lambda _now: seen.append(word))
 

@@ -253,7 +253,7 @@ def test_what_is_taken_here_is_taken_elsewhere(changes: dict[str, Any]) -> None:
     """Input either raises `BadInput` or `TooLarge`, or gives a record that others can decode."""
     try:
         subject, record = read_wanted(1, **changes)
-    except (BadInput, TooLarge):
+    except BadInput, TooLarge:
         return
     assert decode_record(encode_instance(("orders", "one"), record)) == record
     assert check_names(*subject) == subject

@@ -41,7 +41,7 @@ class Here:
         self.plan, self.failing, self.stop_after = plan, failing, stop_after
         self.ran: list[str] = []
 
-    def __call__(self, runs: Sequence[Run], /) -> Generator[Outcome, None, None]:
+    def __call__(self, runs: Sequence[Run], /) -> Generator[Outcome]:
         for run in runs:
             if len(self.ran) == self.stop_after:
                 raise KeyboardInterrupt

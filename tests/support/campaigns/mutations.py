@@ -54,7 +54,7 @@ def value_changed(body: bytes, others: Sequence[bytes], rng: Random) -> bytes:
         for _ in range(rng.randrange(1, 4)):
             value = _changed(value, others, rng, 0)
         return cbor2.dumps(value)
-    except (Malformed, ValueError, OverflowError, RecursionError):
+    except Malformed, ValueError, OverflowError, RecursionError:
         return bytes_changed(body, rng)
 
 

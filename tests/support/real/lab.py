@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import pytest
 
@@ -34,8 +34,6 @@ from real.name_server import NameServer, serve_names
 from real.namespaces import inside, ip, namespace
 from real.processes import GOSSAMER, everywhere
 from real.wires import Interface, Network, Relay, lay_cable, lay_relayed_cable
-
-T = TypeVar("T")
 
 PORT: Final = 7940
 HTTP_PORT: Final = 8761
@@ -194,7 +192,7 @@ class Host:
         """Return the processes that run on this host."""
         return _pids_in(self.namespace)
 
-    def call(self, call: Callable[[], T]) -> T:
+    def call[T](self, call: Callable[[], T]) -> T:
         """Run `call` in the network of this host, and return its result."""
         return inside(self.namespace, call)
 

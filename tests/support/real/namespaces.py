@@ -8,13 +8,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import pytest
 
 from real.needed import missing
-
-T = TypeVar("T")
 
 _CLONE_NEWNET: Final = 0x40000000
 _RUN = Path("/run/netns")
@@ -62,7 +60,7 @@ def namespace(name: str) -> Iterator[str]:
         ip("netns", "del", name)
 
 
-def inside(name: str, call: Callable[[], T]) -> T:
+def inside[T](name: str, call: Callable[[], T]) -> T:
     """Run `call` in a thread inside the namespace, and return its result."""
     outcome: list[T] = []
     failure: list[BaseException] = []

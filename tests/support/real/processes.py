@@ -15,11 +15,9 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from real.ports import free_address
-
-P = TypeVar("P", bound="RunningPeer")
 
 # Waiting ends as soon as the condition is true; these limits only apply to broken peers.
 START_LIMIT = 60.0
@@ -76,7 +74,9 @@ def meanwhile(conditions: Mapping[str, Callable[[], object]]) -> Iterator[None]:
     assert not failed, f"{len(failed)} times: {sorted(set(failed))}"
 
 
-def everywhere(peers: "Sequence[P]", check: "Callable[[P], bool]", limit: float) -> None:
+def everywhere[P: RunningPeer](
+    peers: "Sequence[P]", check: "Callable[[P], bool]", limit: float
+) -> None:
     """Wait until `check` is true for each of the peers."""
     for peer in peers:
         eventually(partial(check, peer), limit, what=f"at {peer.name}")

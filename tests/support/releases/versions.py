@@ -37,7 +37,7 @@ def earlier_version(directory: Path, commit: str = RELEASED) -> list[str]:
     command = ["git", "-C", str(_ROOT), "archive", "--format=tar", commit, *parts]
     try:
         done = subprocess.run(command, check=True, capture_output=True)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         pytest.skip(f"{NO_HISTORY} {commit[:7]}: git fetch --unshallow")
     with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
         extract(archive, directory)

@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from hashlib import sha256
 from random import Random
-from typing import TypeVar
 
 from gossamer.gossip import Key, KeyRing, Observer
 from gossamer.gossip.envelope.keyed_seal import SALT_SIZE, KeyedSeal
@@ -14,8 +13,6 @@ from gossamer.peers.runtime.encryption._signed_key_orders import KeyDecisions
 from gossamer.peers.state.assembly import SILENT, PeerState, StateSettings
 from gossamer.peers.state.records import KEYS_RECORD
 from gossamer.simulations import Mesh, SimulatedPeer
-
-T = TypeVar("T")
 
 
 def key(id: int, name: str = "") -> Key:
@@ -73,7 +70,7 @@ class KeyHolders:
     def __getitem__(self, peer: SimulatedPeer) -> Keys:
         return self._of[peer.name]
 
-    def act(self, peer: SimulatedPeer, action: Callable[[Keys, float], T]) -> T:
+    def act[T](self, peer: SimulatedPeer, action: Callable[[Keys, float], T]) -> T:
         """Run an operator's action on a peer's keys, and send the datagrams that result."""
         try:
             return action(self._of[peer.name], self._mesh.now)

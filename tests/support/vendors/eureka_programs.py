@@ -11,7 +11,7 @@ import time
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.error import HTTPError, URLError
 from urllib.request import Request, urlopen
 
@@ -37,9 +37,6 @@ QUICK = {
     "eureka.instance.lease-expiration-duration-in-seconds": 15,
     "spring.cloud.loadbalancer.cache.ttl": "1s",
 }
-
-
-P = TypeVar("P", bound="Program")
 
 
 class Program:
@@ -72,7 +69,7 @@ class Program:
             self.process.stdin.close()
 
 
-def ends(stack: ExitStack, program: P) -> P:
+def ends[P: "Program"](stack: ExitStack, program: P) -> P:
     """Return the program, which ends with the stack."""
     stack.callback(program.kill)
     return program
@@ -107,7 +104,7 @@ class Spring(Program):
         except HTTPError as response:
             response.close()
             return None
-        except (URLError, ConnectionError, TimeoutError):
+        except URLError, ConnectionError, TimeoutError:
             return None
 
     def set_status(self, status: str) -> None:

@@ -47,9 +47,9 @@ def outcome(response, expected):
         return str(error.response.status_code)
     except grpc.RpcError as error:
         return error.code().name
-    except (httpx.TimeoutException, TimeoutError):
+    except httpx.TimeoutException, TimeoutError:
         return "timeout"
-    except (httpx.TransportError, OSError):
+    except httpx.TransportError, OSError:
         return "broken"
 
 

@@ -47,7 +47,7 @@ class PrometheusServer(Program):
         except HTTPError as response:
             response.close()  # or its socket's warning fails a later test
             return {}
-        except (URLError, ConnectionError):
+        except URLError, ConnectionError:
             return {}
 
     def targets(self, job: str) -> set[str]:

@@ -10,7 +10,7 @@ import urllib.request
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal
 
 from real.lab import Host
 from real.ports import free_address
@@ -18,7 +18,6 @@ from real.processes import GOSSAMER, eventually
 
 from vendors.eureka_programs import BUILD, CLIENTS, Program, ends
 
-P = TypeVar("P", bound=Program)
 Kind = Literal["envoy", "grpcio", "grpc-js"]
 LIMIT: Final = 60.0
 ENVOY: Final = next(
@@ -115,7 +114,7 @@ class Shop:
         command = [runs, str(CLIENTS / f"xds_client.{name}"), target]
         return self._start(Caller, self.kind, "env", f"GRPC_XDS_BOOTSTRAP={file}", *command)
 
-    def _start(self, make: type[P], name: str, *command: str) -> P:
+    def _start[P: Program](self, make: type[P], name: str, *command: str) -> P:
         return ends(self._stack, make(self._directory, name, [*self._prefix, *command]))
 
 

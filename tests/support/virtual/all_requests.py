@@ -8,7 +8,7 @@ import json
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import combinations_with_replacement, product
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 from vendors import eureka, nacos_wire
@@ -21,8 +21,6 @@ from gossamer.peers.model import TRAFFIC_KEYS
 from gossamer.peers.system.http import HttpError, Route
 from virtual.guarded_peer import ADDRESS, NAMESPACES, Answer, GuardedPeer, secret
 
-T = TypeVar("T")
-
 
 class Naming(tuple[tuple[str, str], ...]):
     """Where a request names a namespace, and which: none, one or two pairs."""
@@ -33,7 +31,7 @@ class Naming(tuple[tuple[str, str], ...]):
         """Return the pairs for these places; `?ns` gives a parameter `ns`, and `.ns` a field."""
         return [(place.lstrip("?."), value) for place, value in self if place in places]
 
-    def once(self, items: Sequence[T]) -> Sequence[T]:
+    def once[T](self, items: Sequence[T]) -> Sequence[T]:
         """Return variants of a request; to save time, only the first beside two namespaces."""
         return items if len(self) < 2 else items[:1]
 

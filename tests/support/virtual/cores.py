@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from math import inf
-from typing import Any, TypeVar
+from typing import Any
 
 from gossamer.gossip import (
     Address,
@@ -35,8 +35,6 @@ from gossamer.gossip.messages import (
     encode_delta,
 )
 from gossamer.gossip.state import OWN_TAIL, MemberUpdate, Operation
-
-T = TypeVar("T")
 
 EPOCH = 1_700_000_000_000
 NOW = 1000.0
@@ -132,7 +130,7 @@ class Sent:
         """Return the kinds of its messages."""
         return [type(message) for message in self.packet.messages]
 
-    def told(self, kind: type[T]) -> T:
+    def told[T](self, kind: type[T]) -> T:
         """Return its first message of this kind."""
         return next(message for message in self.packet.messages if isinstance(message, kind))
 
@@ -207,7 +205,7 @@ class Bench:
         """Return and drain the updates sent, without duplicates."""
         return list(dict.fromkeys(u for item in self.sent() for u in item.packet.updates))
 
-    def events(self, kind: type[T] | None = None) -> list[Any]:
+    def events[T](self, kind: type[T] | None = None) -> list[Any]:
         """Return and drain the events, or only the events of this kind."""
         self._collect()
         taken = [event for event in self._events if kind is None or isinstance(event, kind)]

@@ -6,7 +6,7 @@ Unlike on a `Bench`, nothing else runs, so each datagram and each timer is that 
 from collections.abc import Sequence
 from dataclasses import replace
 from random import Random
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from gossamer.gossip import Address, GossipConfig, Member, Status
 from gossamer.gossip.context import Context, Identity, SequenceNumbers
@@ -14,8 +14,6 @@ from gossamer.gossip.membership import LocalMember, Membership, ProbeOrder
 from gossamer.gossip.messages import Message
 from gossamer.gossip.state import OWN_TAIL, MemberFlags, MemberUpdate, update_about, write_tail
 from virtual.cores import EPOCH, NOW, SEAL, about, context
-
-T = TypeVar("T")
 
 OVERLOADED = write_tail(OWN_TAIL, marks=MemberFlags.OVERLOADED)
 UNREACHED = write_tail(OWN_TAIL, marks=MemberFlags.UNREACHED)
@@ -32,7 +30,7 @@ def members_of(**sizes: int) -> list[str]:
     return [f"{zone}-{number}" for zone, size in sizes.items() for number in range(size)]
 
 
-def drain(items: list[T]) -> list[T]:
+def drain[T](items: list[T]) -> list[T]:
     """Return the items of a list, and empty it."""
     taken = items.copy()
     items.clear()

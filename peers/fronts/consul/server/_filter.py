@@ -12,14 +12,13 @@ import json
 import re
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from gossamer.peers.model import BadInput, Unavailable
 from gossamer.peers.model.patterns import Patterns
 from gossamer.peers.system.http import HttpError, shorten
 
 Predicate = Callable[[Any], bool]
-_Result = TypeVar("_Result")
 
 # The types of fields: a dict with the key `...` has any names, and a list has items of one type.
 _TEXTS = {...: str}
@@ -227,7 +226,7 @@ def _test(operator: str, value: str, kind: object) -> Predicate:
     return lambda found: bool(found == wanted)
 
 
-def _with_patterns(use: Callable[[str], _Result], text: str) -> _Result:
+def _with_patterns[Result](use: Callable[[str], Result], text: str) -> Result:
     """Compile a pattern or search with it, with the errors of a filter."""
     try:
         return use(text)

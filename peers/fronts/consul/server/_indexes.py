@@ -24,7 +24,7 @@ Many clients read the indexes in a body into 32 bits, which cannot hold both ord
 
 from collections.abc import Awaitable, Callable
 from hashlib import blake2b
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 import trio
 
@@ -103,9 +103,6 @@ class Versioned(Protocol):
         """Its state."""
 
 
-Found = TypeVar("Found", bound=Versioned)
-
-
 class Indexes:
     """Makes the indexes of lists, and decides for how long a request waits."""
 
@@ -141,7 +138,7 @@ class Indexes:
             return None
         return self._issue(version, given)
 
-    async def wait(
+    async def wait[Found: Versioned](
         self,
         read: Callable[[], Awaitable[Found]],
         changed: Callable[[Found], Awaitable[object]],

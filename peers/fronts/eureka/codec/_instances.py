@@ -121,7 +121,7 @@ def unpack(text: str) -> Document | None:
         return None
     try:
         return clean(json.loads(text))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

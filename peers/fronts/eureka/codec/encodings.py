@@ -253,7 +253,7 @@ def read_body(request: Request) -> Document:
     body = request.body.lstrip()
     try:
         found = parse_xml(body) if body.startswith(b"<") else json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         found = None
     instance = found.get("instance") if isinstance(found, Mapping) else None
     if instance == "":  # an element without content

@@ -2,14 +2,11 @@
 
 from collections.abc import Callable, Hashable
 from functools import partial
-from typing import Generic, TypeVar
 
 import trio
 
-K = TypeVar("K", bound=Hashable)
 
-
-class Subscribers(Generic[K]):
+class Subscribers[K: Hashable]:
     """The functions for each key; their callers bound their number."""
 
     def __init__(self) -> None:

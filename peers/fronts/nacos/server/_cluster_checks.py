@@ -45,7 +45,7 @@ def read_checker(text: str) -> dict[str, Any]:
     try:
         found = json.loads(check_length("healthChecker", text, JSON_LENGTH))
         kind = found["type"].upper()
-    except (ValueError, RecursionError, LookupError, TypeError, AttributeError):
+    except ValueError, RecursionError, LookupError, TypeError, AttributeError:
         kind = ""
     if kind in {"NONE", "TCP"}:
         return {"type": kind}

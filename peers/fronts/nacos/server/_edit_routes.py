@@ -165,7 +165,7 @@ def _read_endpoints(text: str) -> list[Endpoint]:
     """Return the parameter `instances`; Nacos would change all instances for a wrong one."""
     try:
         found = json.loads(check_length("instances", text, JSON_LENGTH).strip() or "[]")
-    except (json.JSONDecodeError, RecursionError):
+    except json.JSONDecodeError, RecursionError:
         found = None
     if not isinstance(found, list) or not all(isinstance(each, dict) for each in found):
         raise BadInput("instances", 'instances must be JSON such as [{"ip":"10.0.0.7","port":80}]')

@@ -180,7 +180,7 @@ class Client:
         try:
             # The task that pushes to all clients must not keep the rights of one.
             fields = copy_context().run(make)
-        except (GossamerError, HttpError):
+        except GossamerError, HttpError:
             return
         if isinstance(fields, Mapping):
             fields = await encode_in_steps(fields, pacer)

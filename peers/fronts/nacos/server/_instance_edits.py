@@ -69,7 +69,7 @@ class InstanceEdits:
         own = wanted.metadata or {}
         try:
             found = store_instance(catalog, _edited(wanted, own, edit))
-        except (BadInput, TooLarge):  # the pairs of both may be too many; the client's count more
+        except BadInput, TooLarge:  # the pairs of both may be too many; the client's count more
             found = store_instance(catalog, _edited(wanted, own, {**edit, "metadata": {}}))
         self._note(edit, own)
         return _drained(catalog, self._overridden(found, edit), edit)

@@ -68,7 +68,7 @@ class InstanceRequests:
         if text:
             try:
                 sent = json.loads(text)
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 sent = {}
             if not isinstance(sent, dict) or not sent:
                 raise BadInput("beat", "beat must be the JSON of an instance")

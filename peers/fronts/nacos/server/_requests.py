@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from urllib.parse import unquote_to_bytes
 
 from gossamer.peers.fronts.nacos.codec import (
@@ -61,7 +61,6 @@ _STATUSES: tuple[tuple[type[GossamerError], int, int, str], ...] = (
     (GossamerError, 500, 30000, "server error"),
 )
 
-T = TypeVar("T")
 Fields = Mapping[str, str]
 """The parameters of a request."""
 Operation = Callable[[Request, Fields], object]
@@ -177,7 +176,7 @@ def read_weight(fields: Fields) -> float | None:
     return weight
 
 
-def page_of(fields: Fields, items: Sequence[T]) -> tuple[dict[str, int], Sequence[T]]:
+def page_of[T](fields: Fields, items: Sequence[T]) -> tuple[dict[str, int], Sequence[T]]:
     """Return the numbers of the page that the client asks for, and its items."""
     page, size = read_number(fields, "pageNo", 1), read_number(fields, "pageSize", 100)
     frame = {

@@ -87,7 +87,7 @@ class ServiceKeys:
     def _read(self, value: bytes) -> Document | None:
         try:
             found = json.loads(value)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return None
         is_right = isinstance(found, dict) and all(
             name in found and type(found[name]) in kinds for name, kinds in self._fields.items()

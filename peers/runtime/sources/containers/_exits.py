@@ -43,7 +43,7 @@ class Event(NamedTuple):
             is_network = document.get("Type") == "network"
             container = attributes["container"] if is_network else document["Actor"]["ID"]
             return cls(str(container), str(document["Action"]), attributes)
-        except (AttributeError, KeyError, TypeError, ValueError):
+        except AttributeError, KeyError, TypeError, ValueError:
             return None
 
     @property

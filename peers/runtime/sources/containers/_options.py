@@ -41,7 +41,7 @@ def read_engine(text: str) -> tuple[str | tuple[str, int], EngineOptions]:
             return parse_address(url.netloc, "containers"), _read_options(url.query)
     except ConfigError:
         raise
-    except (BadInput, ValueError):
+    except BadInput, ValueError:
         pass
     raise ConfigError(
         "containers",

@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import trio
 
@@ -46,7 +46,6 @@ _TEMPORARY = re.compile(
     re.DOTALL | re.IGNORECASE,
 )
 
-_T = TypeVar("_T")
 _Stamp = tuple[int, ...] | None
 # Of a file that must be read again, although it may be the same.
 _UNREAD: _Stamp = ()
@@ -372,7 +371,7 @@ def _replaced(
     return [offer._replace(registration=service) for offer, service in pairs]
 
 
-async def _run(parse: Callable[[Path, bytes], _T], path: Path, data: bytes) -> _T:
+async def _run[T](parse: Callable[[Path, bytes], T], path: Path, data: bytes) -> T:
     if len(data) > _SMALL:
         return await trio.to_thread.run_sync(parse, path, data)
     await trio.lowlevel.checkpoint()  # a thousand small files take 0.2 s
@@ -387,6 +386,6 @@ def _stamp(path: Path) -> _Stamp:
     """Return the state of a file; None if it does not exist. Other errors are raised."""
     try:
         found = path.stat()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     return found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns

@@ -17,7 +17,7 @@ All registrations with one id share a drain, which must not pass to another host
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cache
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import trio
 
@@ -41,7 +41,6 @@ from ._consul import is_consul_service
 _SLICE = 256
 
 _Subject = tuple[str, str]
-_T = TypeVar("_T")
 
 
 class HostCatalog(SourceCatalog, Protocol):
@@ -243,7 +242,7 @@ def _have_order(mine: Instance, rival: Instance) -> bool:
     return not is_merged and all("id" in kept_fields(host.foreign) for host in (mine, rival))
 
 
-async def _sliced(items: Iterable[_T]) -> AsyncIterator[_T]:
+async def _sliced[T](items: Iterable[T]) -> AsyncIterator[T]:
     for number, item in enumerate(items, 1):
         yield item
         if number % _SLICE == 0:

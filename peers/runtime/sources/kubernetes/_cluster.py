@@ -67,7 +67,7 @@ class Cluster:
         try:
             claims = json.loads(urlsafe_b64decode(self._read("token").split(".")[1] + "=="))
             return str(claims["kubernetes.io"]["serviceaccount"]["uid"])
-        except (LookupError, TypeError, ValueError):
+        except LookupError, TypeError, ValueError:
             return self._read("ca.crt")
 
     def _read(self, name: str) -> str:

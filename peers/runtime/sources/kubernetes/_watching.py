@@ -279,7 +279,7 @@ class KubernetesSource(RemoteSource):
                     extra=extra,
                 )
             return
-        except (AttributeError, KeyError, TypeError, ApiUnavailable, trio.TooSlowError):
+        except AttributeError, KeyError, TypeError, ApiUnavailable, trio.TooSlowError:
             return  # the next watch reports the same error
         reconciler.leave_out(self._unlabelled | self._lacking)
 

@@ -171,7 +171,7 @@ class Maintenances:
         else:
             try:
                 _read("", left)
-            except (RecordRefused, RecordUnknown):
+            except RecordRefused, RecordUnknown:
                 return ()
             self._mesh.publish(MAINTENANCE, left, now)
         return (MAINTENANCE,)

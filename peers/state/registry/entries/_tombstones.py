@@ -19,7 +19,7 @@ It also applies `NoopDecisions` to instances: they count in lookups at once.
 """
 
 from contextlib import suppress
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from gossamer.gossip import BoundedMap, Malformed, decode, encode
 from gossamer.peers.model import (
@@ -101,8 +101,6 @@ class LastRecord(NamedTuple):
     """Its last heartbeat was no later than this, if its lease expired."""
     kept_until: float
 
-
-K = TypeVar("K", Tombstones, RememberedOverride, LastRecord)
 
 # The remembered ends of one instance; more services seldom share an id.
 _ENDINGS = 4
@@ -362,7 +360,9 @@ def _has_heartbeat(record: Record) -> bool:
     return record.leased and not record.renewed_ms
 
 
-def _forget_old(kept: dict[InstanceKey, K], now: float) -> None:
+def _forget_old[K: (Tombstones, RememberedOverride, LastRecord)](
+    kept: dict[InstanceKey, K], now: float
+) -> None:
     while kept:
         oldest = next(iter(kept))
         if now < kept[oldest].kept_until:

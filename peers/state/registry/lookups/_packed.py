@@ -14,7 +14,6 @@ most of a peer's memory, and most of the time of a join.
 
 from collections.abc import Callable, Mapping
 from copy import copy
-from typing import TypeAlias
 
 from gossamer.peers.model import Instance, InstanceStatus, can_be_called
 from gossamer.peers.state.records import (
@@ -130,7 +129,7 @@ class PackedInstance:
         return hash(self.unpacked())
 
 
-Shown: TypeAlias = Instance | PackedInstance
+type Shown = Instance | PackedInstance
 """An instance that lookups show, in either form."""
 
 

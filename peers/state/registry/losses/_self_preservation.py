@@ -47,14 +47,11 @@ from collections.abc import Collection, Iterable
 from dataclasses import field
 from hashlib import sha256
 from math import ceil, inf
-from typing import TypeVar
 
 from gossamer.gossip import Address, Member, Status, slotted
 from gossamer.peers.model import SMALL_SERVICE_LENGTH, RegistryConfig
 
 from ._settled_deaths import SettledDeaths
-
-K = TypeVar("K")
 
 # In seconds, for each hundred of missing and departed peers: the least time until the next check
 # for time limits. So these checks take a few per cent of the time, however many peers there are.
@@ -122,7 +119,7 @@ class _Places:
         return Status.SUSPECT if zone in self.suspect_in else Status.DEAD
 
 
-def _lower(counts: Counter[K], key: K) -> None:
+def _lower[K](counts: Counter[K], key: K) -> None:
     counts[key] -= 1
     if not counts[key]:
         del counts[key]

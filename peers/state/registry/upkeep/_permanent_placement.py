@@ -316,7 +316,7 @@ class PermanentInstances:
         try:
             self._own.check_capacity(subject)
             self._own.publish(subject, record, now)
-        except (Unavailable, RecordTooLarge):
+        except Unavailable, RecordTooLarge:
             self._own.unpublished += 1
             return
         self.taken_over += 1

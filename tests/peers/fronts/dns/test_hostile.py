@@ -109,7 +109,7 @@ def read(data: bytes) -> dns.message.Message | None:
         return None  # dnspython reads thousands of records in it, which takes long
     try:
         return dns.message.from_wire(data)
-    except (dns.exception.DNSException, ValueError):
+    except dns.exception.DNSException, ValueError:
         return None
 
 

@@ -68,7 +68,7 @@ def test_well_formed_values_in_other_places_are_refused(items: list[object]) -> 
     data = encode(items)
     try:
         record = decode_key_record(data)
-    except (Malformed, RecordUnknown):
+    except Malformed, RecordUnknown:
         return
     assert record.use in record.accepts
     assert decode_key_record(record.encode()) == record

@@ -40,7 +40,7 @@ async def attacked(town: Town, addresses: int, wire: bytes) -> AsyncIterator[Non
                         await stream.send_all(wire)
                     while await stream.receive_some():
                         pass
-            except (OSError, trio.BrokenResourceError):
+            except OSError, trio.BrokenResourceError:
                 pass
             await trio.sleep(0.2)
 

@@ -50,7 +50,7 @@ try:
         ready = grpc.channel_ready_future(stock)
         ready.result(0.05)
     asyncio.run(call_async()) if api == "aio" else call()
-except (grpc.RpcError, grpc.FutureTimeoutError, KeyboardInterrupt):
+except grpc.RpcError, grpc.FutureTimeoutError, KeyboardInterrupt:
     sys.stdout.write("the wait has ended")
     if end == "error":
         raise

@@ -141,7 +141,7 @@ def test_one_item_of_another_kind_is_refused_or_kept_as_it_is(position: int, val
     data = encode(items)
     try:
         record = decode_record(data)
-    except (RecordRefused, RecordUnknown):
+    except RecordRefused, RecordUnknown:
         return
     assert encode_record(record) == data
 

@@ -18,7 +18,7 @@ TEXTS = (
 def _result(check: Callable[..., object], *values: object) -> object:
     try:
         return check(*values)
-    except (BadInput, RecordRefused):
+    except BadInput, RecordRefused:
         return None
 
 

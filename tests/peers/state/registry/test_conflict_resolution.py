@@ -123,7 +123,7 @@ def test_the_view_is_a_function_of_the_parts(
                     registry.heartbeat("orders", one, mesh.now)
                 case _:
                     mesh.run(0.3)
-        except (NotFound, Conflict):
+        except NotFound, Conflict:
             pass
         if action != "wait" and mesh.rng.random() < 0.5:
             mesh.run(0.003)

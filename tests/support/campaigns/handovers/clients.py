@@ -175,7 +175,7 @@ class Clients:
             pause = plan.period
             try:
                 await self._renew_or_register(entry)
-            except (ConnectionError, NotFound):
+            except ConnectionError, NotFound:
                 pause = 1.0 if plan.fails_over else plan.period
                 if plan.kind == "reporting" and now() < entry.may_lack_until:
                     # A new registration is `STARTING` until its first report, which was just lost.

@@ -456,7 +456,7 @@ def test_a_drain_covers_packed_instances_until_it_ends(core, is_drained_first):
 
     def set_drain(value):
         view.drains.update(KeyValue(key, value, "", "ann", 1.0, None, "1"))
-        for name in view.outdated_owners():
+        for name in view.follow_drains(core.now):
             view.reader.refresh(name, core.now)
 
     steps = [lambda: core.put("a", record()), lambda: set_drain(Drain.encode(None).encode())]

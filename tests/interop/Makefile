@@ -5,11 +5,12 @@ PYTHON ?= python3
 BUILD := ../../build/interop
 
 CONDA := micromamba create --yes --quiet --override-channels --channel conda-forge
-TOOLS := javac mvn node npm prometheus dig dnsmasq unbound haproxy podman runc busybox \
+TOOLS := javac mvn go node npm prometheus dig dnsmasq unbound haproxy podman runc busybox \
 	chromium-headless-shell redis-server lua5.1
-PACKAGES := default-jdk-headless maven nodejs npm prometheus bind9-dnsutils dnsmasq-base unbound \
-	haproxy podman runc netavark iptables catatonit busybox-static chromium-headless-shell \
-	redis-server lua5.1 lua-socket lua-cjson
+# Debian's packages of these are too old.
+LANGUAGES := Java 25, Maven 3.10, Go 1.27 and Node.js 26
+PACKAGES := prometheus bind9-dnsutils dnsmasq-base unbound haproxy podman runc netavark iptables \
+	catatonit busybox-static chromium-headless-shell redis-server lua5.1 lua-socket lua-cjson
 
 .PHONY: usual all tools helm kubelet javascript databases resolved xds-protos
 
@@ -25,7 +26,8 @@ tools:
 	@missing=; for tool in $(TOOLS); do \
 		command -v $$tool >/dev/null 2>&1 || missing="$$missing $$tool"; done; \
 	test -z "$$missing" || { \
-		echo "make: interop needs what is missing here:$$missing; on Debian: apt-get install $(PACKAGES)" >&2; exit 1; }
+		echo "make: interop needs what is missing here:$$missing." >&2; \
+		echo "Install $(LANGUAGES); for the rest, on Debian: apt-get install $(PACKAGES)" >&2; exit 1; }
 
 $(BUILD)/.java: $(shell find java -type f) | tools
 	@echo "Building a Eureka server, and services with Spring and Nacos ..."
@@ -38,7 +40,7 @@ $(BUILD)/.clients: clients/package.json
 	@echo "Installing clients in JavaScript ..."
 	@mkdir -p $(BUILD)/clients
 	@cp $< $(BUILD)/clients
-	@npm install --prefix $(BUILD)/clients --no-package-lock --no-audit --no-fund --silent
+	@npm install --prefix $(BUILD)/clients --engine-strict --no-package-lock --no-audit --no-fund --loglevel error
 	@touch $@
 
 xds-protos: $(BUILD)/xds-protos
@@ -47,7 +49,7 @@ xds-protos: $(BUILD)/xds-protos
 $(BUILD)/xds-protos:
 	@echo "Installing Envoy's messages ..."
 	@'$(PYTHON)' -m pip install --quiet --disable-pip-version-check --no-compile --no-deps --target $@ \
-		--constraint ../constraints.txt xds-protos==1.85.0 protobuf || { rm -rf $@; exit 1; }
+		--constraint ../constraints.txt xds-protos==1.86.1 protobuf || { rm -rf $@; exit 1; }
 
 # Each version of the client has an environment of its own.
 $(BUILD)/nacos-python-%: | tools

@@ -19,13 +19,14 @@ _PACKAGES: Final = {
     "ip": "iproute2",
     "lua5.1": "lua5.1 lua-socket lua-cjson",
     "nft": "nftables",
-    "node": "nodejs",
     "promtool": "prometheus",
     "setpriv": "util-linux",
     "setsid": "util-linux",
     "systemd-analyze": "systemd",
     "unshare": "util-linux",
 }
+# Debian's packages of these are too old.
+_RELEASES: Final = {"node": "Node.js 26"}
 
 
 def missing(*programs: str) -> str | None:
@@ -33,8 +34,9 @@ def missing(*programs: str) -> str | None:
     absent = [program for program in programs if shutil.which(program) is None]
     if not absent:
         return None
-    packages = " ".join(_PACKAGES.get(program, program) for program in absent)
-    return f"needs {' and '.join(absent)} (on Debian: apt-get install {packages})"
+    names = " and ".join(_RELEASES.get(program, program) for program in absent)
+    packages = " ".join(_PACKAGES.get(each, each) for each in absent if each not in _RELEASES)
+    return f"needs {names}" + (f" (on Debian: apt-get install {packages})" if packages else "")
 
 
 def needs(*programs: str) -> pytest.MarkDecorator:

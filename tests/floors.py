@@ -9,8 +9,8 @@ from pathlib import Path
 _PROJECT = Path(__file__).parents[1] / "pyproject.toml"
 # A requirement with a lowest version. Its name may have extras, which constraints cannot contain.
 _FLOOR = re.compile(r"([A-Za-z0-9._-]+)(?:\[[^]]*\])?>=([0-9.]+)")
-# Later ones warn about, or have removed, what the lowest Flask and matplotlib use.
-_COMPANIONS = "werkzeug==2.2.3", "pyparsing<3.3"
+# Later ones warn about, or have removed, what the lowest Flask uses.
+_WERKZEUG = "werkzeug==2.3.7"
 
 
 def floors() -> Iterator[str]:
@@ -23,4 +23,4 @@ def floors() -> Iterator[str]:
 
 
 if __name__ == "__main__":
-    sys.stdout.writelines(f"{each}\n" for each in (*floors(), *_COMPANIONS))
+    sys.stdout.writelines(f"{each}\n" for each in (*floors(), _WERKZEUG))

@@ -46,7 +46,7 @@ for name in gossamer.__all__:
 
 
 @pytest.mark.processes
-@pytest.mark.skipif(not sysconfig.get_config_var("Py_GIL_DISABLED"), reason="runs in `make newest`")
+@pytest.mark.skipif(not sysconfig.get_config_var("Py_GIL_DISABLED"), reason="runs in `make no-gil`")
 def test_threads_share_an_encrypted_peer_without_the_gil(tmp_path):
     program = "import sys, uses; uses.mesh(); print(sys._is_gil_enabled())"
     done = run_python("-c", program, cwd=tmp_path, first=[HERE])
@@ -67,7 +67,7 @@ def test_the_floors_work(use, tmp_path):
     ("library", "missing", "client"),
     [
         ("requests", "adapters.HTTPAdapter.build_connection_pool_key_attributes", "requests"),
-        ("aiohttp", "SocketTimeoutError", "aiohttp"),
+        ("aiohttp", "client_reqrep.ConnectionKey.server_hostname", "aiohttp"),
         ("httpcore", "NetworkStream", "httpx"),
     ],
 )

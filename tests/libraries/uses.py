@@ -182,7 +182,7 @@ def grpc():
     with daemon("--xds", ANY_PORT) as addresses, embedded() as peer:
         port = int(addresses["xds"].split(":")[1])
         peer.register("xds", id="1", port=port, check=gossamer.GrpcCheck())
-        eventually(lambda: "does not serve this" in str(peer.lookup("xds", all=True)[0].checks), 30)
+        eventually(lambda: "no health service" in str(peer.lookup("xds", all=True)[0].checks), 30)
 
 
 def patterns():

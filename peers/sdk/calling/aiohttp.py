@@ -42,14 +42,16 @@ from .silence import SILENT_HOST, SilenceOption, SocketLimit, is_small_request
 
 with needs_extra("gossamer.contrib.aiohttp", "aiohttp"):
     import aiohttp
-    from aiohttp import SocketTimeoutError  # needs aiohttp 3.10, the first to repeat a request
     from aiohttp.client_proto import ResponseHandler
+    from aiohttp.client_reqrep import ConnectionKey
     from aiohttp.connector import Connection
     from aiohttp.helpers import BaseTimerContext, TimerNoop
     from aiohttp.tracing import Trace
     from attr import evolve
-    from multidict import CIMultiDict
     from yarl import URL
+
+# Without it, a connection that was verified for one service would serve another.
+_ = ConnectionKey.server_hostname  # needs aiohttp 3.14.1
 
 # After these, aiohttp sends an idempotent request again.
 _REPEATED_ERRORS = aiohttp.ClientOSError, aiohttp.ServerDisconnectedError
@@ -243,7 +245,7 @@ class _Connector(aiohttp.TCPConnector):
     ) -> Connection:
         # aiohttp reads the address, and the key of its connection pool, from the request. Only for
         # this moment it has the instance's address: the headers name the service.
-        named = req.url, req.server_hostname, req.proxy_headers
+        named = req.url, req.server_hostname
         instance = queueing.attempts.instance
         address = instance.ip or instance.address
         self._services.require_real(address, aiohttp.ClientConnectionError)
@@ -251,9 +253,6 @@ class _Connector(aiohttp.TCPConnector):
         req.url = _origin(scheme, address, instance.port)
         if req.is_ssl():
             req.server_hostname = named[1] or named[0].host
-            # Before 3.14.1 the pool's key lacks that name, so a connection that was verified for
-            # one service would serve another. It has these headers, which only a proxy would get.
-            req.proxy_headers = CIMultiDict(name=req.server_hostname or "")
         task = asyncio.current_task()
         retried = self._retried_failure(task, req)
         if retried is not None and retried.was_silent:
@@ -265,7 +264,7 @@ class _Connector(aiohttp.TCPConnector):
         try:
             connection = await super().connect(req, traces, _with_sock_connect(limits, seconds))
         finally:
-            req.url, req.server_hostname, req.proxy_headers = named
+            req.url, req.server_hostname = named
             _queueing.reset(token)
         watch.on_request(
             self._limit_of(connection),
@@ -360,7 +359,7 @@ class _Exchange:
         try:
             await response.start(connection)
         except BaseException as error:
-            if isinstance(error, aiohttp.ClientOSError | SocketTimeoutError):
+            if isinstance(error, aiohttp.ClientOSError | aiohttp.SocketTimeoutError):
                 watch.on_error(error)
             self._end(
                 FailureKind.FINAL if isinstance(error, Exception) else FailureKind.CALLER, error
@@ -433,7 +432,7 @@ def _is_safe(request: aiohttp.ClientRequest) -> bool:
     """Return whether a request changes nothing, and aiohttp would send it again."""
     has_stream = not isinstance(request.body, (bytes, aiohttp.BytesPayload))
     is_safe = kind_of_break(request.method, has_stream=has_stream) is FailureKind.BROKEN
-    return is_safe and getattr(_session_of(request), "_retry_connection", True)
+    return is_safe and getattr(request.session, "_retry_connection", True)
 
 
 @lru_cache(256)
@@ -446,10 +445,6 @@ def _timeouts(
 
 def _shortest(*timeouts: float | None) -> float | None:
     return min(filter(None, timeouts), default=None)
-
-
-def _session_of(request: aiohttp.ClientRequest) -> aiohttp.ClientSession:
-    return getattr(request, "session", None) or request._session  # private before 3.12
 
 
 def _timer_of(request: aiohttp.ClientRequest) -> BaseTimerContext:
@@ -470,5 +465,5 @@ def _has_explicit_proxy(request: aiohttp.ClientRequest) -> bool:
     """Return whether the program named a proxy; one of the environment cannot resolve services."""
     if request.proxy is None:
         return False
-    from_env = getproxies().get(request.url.scheme) if _session_of(request).trust_env else None
+    from_env = getproxies().get(request.url.scheme) if request.session.trust_env else None
     return from_env is None or URL(from_env).with_user(None) != request.proxy

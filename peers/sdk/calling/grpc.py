@@ -16,7 +16,7 @@ from typing import Any
 from .grpc_targets import Resolver
 from .service_calls import AnyPeer
 
-_NEEDS_GRPCIO = "gossamer.contrib.grpc needs grpcio: pip install 'grpcio>=1.68'"
+_NEEDS_GRPCIO = "gossamer.contrib.grpc needs grpcio: pip install 'grpcio>=1.84'"
 try:
     import grpc
 
@@ -26,7 +26,7 @@ try:
 except ModuleNotFoundError as error:
     raise ModuleNotFoundError(_NEEDS_GRPCIO, name=error.name) from error
 # The channels use its internals, and no extra makes an installer enforce this floor.
-if [int(number) for number in grpc.__version__.split(".")[:2]] < [1, 68]:
+if [int(number) for number in grpc.__version__.split(".")[:2]] < [1, 84]:
     raise ImportError(_NEEDS_GRPCIO)
 
 

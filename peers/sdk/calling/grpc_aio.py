@@ -119,7 +119,7 @@ class _LoopChannel:
         call = _start_diverted(partial(self._send, method), method.at(self._entry), *args, **kwargs)
         self._calls.add(call)
         if not method.streams_responses:
-            # It keeps the call alive: grpcio 1.68 cancels an intercepted one that nobody awaits.
+            # It keeps the call alive: grpcio cancels an intercepted one that nobody awaits.
             call.add_done_callback(self._calls.discard)
         return call
 

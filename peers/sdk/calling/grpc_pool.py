@@ -154,10 +154,6 @@ class RealChannel(ABC):
         self.channel = channel
         self.leases = WeakSet[Lease]()
 
-    def is_ready_for_call(self) -> bool:
-        """Return whether it has a connection; if not, begin to connect."""
-        return self.state(try_to_connect=True) is State.READY
-
     def close(self) -> Any:
         """Cancel its calls, and close it; await the result for `grpc.aio`."""
         return self.channel.close()
@@ -204,7 +200,7 @@ class ChannelPool:
             except GossamerError as error:
                 reason = str(error)
             else:
-                if not wait_for_ready or real.is_ready_for_call():
+                if not wait_for_ready or real.state(try_to_connect=True) is State.READY:
                     return Lease(real)
                 reason = f"no instance of {self._resolver.service!r} has accepted a connection"
         if not wait_for_ready:

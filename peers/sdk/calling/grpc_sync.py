@@ -33,10 +33,6 @@ from .grpc_pool import (
 from .grpc_targets import Resolver
 
 _STATES = {state.value[0]: state for state in State}
-# In seconds, as in grpcio; `close` waits for a watch to end.
-_WATCH = 0.2
-# In seconds: after a pause, a short watch comes before we trust `READY`.
-_PAUSE, _SHORT_WATCH = 0.02, 0.001
 
 _Subscriber = Callable[[State], object]
 
@@ -44,23 +40,12 @@ _Subscriber = Callable[[State], object]
 class _SyncReal(RealChannel):
     def __init__(self, settings: ChannelSettings, target: str) -> None:
         super().__init__(settings.open(grpc, target))
-        self._watcher: Thread | None = None
-        self._checked_at = 0.0
         # With fork support, grpcio refers to each open channel, and so never collects one.
         self._finalizer = weakref.finalize(self, _close_in_thread, self.channel)
         self._finalizer.atexit = False
 
     def state(self, try_to_connect: bool) -> State:
-        state = _STATES[self._core.check_connectivity_state(try_to_connect)]
-        if state is not State.READY and not self._is_watched():
-            self._watcher = _start_thread(self._watch, state, _WATCH)
-        return state
-
-    def is_ready_for_call(self) -> bool:
-        if time.monotonic() - self._checked_at > _PAUSE and not self._is_watched():
-            _start_thread(self._watch, State.READY, _SHORT_WATCH).join()
-        self._checked_at = time.monotonic()
-        return super().is_ready_for_call()
+        return _STATES[self._core.check_connectivity_state(try_to_connect)]
 
     @property
     def _core(self) -> Any:
@@ -69,20 +54,6 @@ class _SyncReal(RealChannel):
         while not hasattr(core, "check_connectivity_state"):
             core = core._channel  # tracers add wrappers
         return core
-
-    def _watch(self, state: State, seconds: float) -> None:
-        """Poll the channel's sockets while it has this state.
-
-        In grpcio 1.68, a channel without calls otherwise neither connects nor sees a connection
-        close. After an interrupted watch, `close` would wait forever. So a watch is not for the
-        main thread, and it refers to `self`: the interpreter's exit freezes its thread, and would
-        then collect and close the channel.
-        """
-        with suppress(ValueError):  # the channel is closed
-            self._core.watch_connectivity_state(state.value[0], time.time() + seconds)
-
-    def _is_watched(self) -> bool:
-        return self._watcher is not None and self._watcher.is_alive()
 
     def close(self) -> None:
         self._finalizer.detach()
@@ -98,10 +69,8 @@ def _close_in_thread(channel: grpc.Channel) -> None:
         _start_thread(channel.close)
 
 
-def _start_thread(function: Callable[..., object], *args: object) -> Thread:
-    thread = Thread(target=function, args=args, name="gossamer-grpc", daemon=True)
-    thread.start()
-    return thread
+def _start_thread(function: Callable[..., object], *args: object) -> None:
+    Thread(target=function, args=args, name="gossamer-grpc", daemon=True).start()
 
 
 class _UnsentCall(grpc.RpcError, grpc.Call, grpc.Future):  # type: ignore[type-arg]

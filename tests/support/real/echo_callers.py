@@ -194,12 +194,6 @@ class _Aiohttp(Caller):
     async def hold(self):
         return await self.session.post(self.url("endless"))
 
-    async def close(self, resource):
-        await super().close(resource)
-        # Before 3.12, a session does not wait for the shutdown of TLS, and offers no way to.
-        if resource is self.session and not hasattr(self.library, "ClientMiddlewareType"):
-            await anyio.sleep(1)
-
 
 class _PeerClient(Caller):
     """Reads keys that have their own name as their value."""

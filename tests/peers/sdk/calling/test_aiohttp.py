@@ -23,7 +23,6 @@ from gossamer.peers import Registration
 pytestmark = [pytest.mark.sockets, pytest.mark.extras]
 
 Said = dict[str, Any]
-BEFORE_3_12 = not hasattr(aiohttp, "ClientMiddlewareType")
 
 
 def with_session(
@@ -34,8 +33,6 @@ def with_session(
     async def main() -> None:
         async with aiohttp.ClientSession(connector=connector(peer, **options)) as session:
             await body(session)
-        if BEFORE_3_12:  # it does not wait for its connections to close, and offers no way to
-            await asyncio.sleep(0.25)
 
     asyncio.run(main())
 
@@ -276,7 +273,6 @@ def test_the_total_timeout_ejects_a_hung_instance(peer, register, scheme):
     assert len(services[0].asked) == 15
 
 
-@pytest.mark.skipif(BEFORE_3_12, reason="needs aiohttp 3.12")
 def test_a_retry_by_a_middleware_goes_to_another_instance(peer, register):
     async def retry(request, send):
         response = await send(request)

@@ -457,7 +457,7 @@ def attempt():
 sys.modules.update(dict.fromkeys(["grpc", "h2", "httpx", "google.protobuf"]))
 attempt()
 del sys.modules["grpc"]
-with patch("grpc.__version__", "1.67.1"):
+with patch("grpc.__version__", "1.83.1"):
     attempt()
 attempt()
 """
@@ -465,5 +465,5 @@ attempt()
 
 @pytest.mark.processes
 def test_it_needs_only_grpcio_and_says_which():
-    advice = "gossamer.contrib.grpc needs grpcio: pip install 'grpcio>=1.68'"
+    advice = "gossamer.contrib.grpc needs grpcio: pip install 'grpcio>=1.84'"
     assert run_program("-c", IMPORTS).splitlines() == [advice, advice]

@@ -53,9 +53,7 @@ def test_a_history_cuts_no_call_repeats_none_and_leaves_nothing(servers, seed, m
 
 @pytest.mark.processes
 @pytest.mark.parametrize("before", ["unused", "used"])
-def test_a_channel_works_on_both_sides_of_a_fork(servers, before, monkeypatch):
-    if before == "used":
-        monkeypatch.setenv("GRPC_ENABLE_FORK_SUPPORT", "1")
+def test_a_channel_works_on_both_sides_of_a_fork(servers, before):
     run(servers, "forks", before)
     assert servers[1].requests == ["child"] * 4
 

@@ -276,8 +276,6 @@ def test_a_url_with_the_address_of_an_instance_has_no_limit(run):
 
 @pytest.mark.parametrize("library", ["httpx", "requests", "aiohttp"])
 def test_the_users_keepalive_options_stay(run, library):
-    if library == "aiohttp":
-        pytest.importorskip("aiohttp", minversion="3.12")  # for `socket_factory`
     # Idle time and interval equal ours, so the values cannot tell whose they are.
     users = [
         (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),

@@ -20,7 +20,7 @@ jobs:
     runs-on: ubuntu-24.04
     # .ci/run installs Debian's packages, and the real peers need network namespaces.
     container:
-      image: debian:12
+      image: python:3.15-slim-bookworm
       options: --privileged --init
     timeout-minutes: ${{ matrix.stage == 'nightly' && 120 || 30 }}
     strategy:
@@ -30,16 +30,19 @@ jobs:
         exclude:
           - stage: ${{ github.event_name != 'schedule' && 'nightly' || '' }}
     steps:
-      - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends ca-certificates git
-      - uses: actions/checkout@v4
+      - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends git libatomic1
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0 # the tests run earlier releases
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Use the newest versions at night
         if: github.event_name == 'schedule'
         run: echo "LOCK=" >> "$GITHUB_ENV"
       - run: .ci/run ${{ matrix.stage }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: ${{ matrix.stage }}
@@ -51,12 +54,12 @@ jobs:
     runs-on: macos-latest
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       - run: make test CI=true
 
   new-seeds:
@@ -68,7 +71,10 @@ jobs:
       matrix:
         campaign: ["", "--steps"]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
       - run: make .venv/.installed-test
       - name: Run 1,000 chaos seeds that no earlier night has run
         run: |

@@ -1,6 +1,6 @@
 """Builds deploy/Containerfile without a registry, on a base that is made from this Python.
 
-Like `python:3.13-slim`, the base has pip and bash, and no bytecode for the standard library.
+Like `python:3.15-slim`, the base has pip and bash, and no bytecode for the standard library.
 """
 
 import re
@@ -10,6 +10,7 @@ import sysconfig
 import tarfile
 import tomllib
 from importlib.util import find_spec
+from os.path import normpath
 from pathlib import Path
 
 from .shell import LAST_RELEASE, ROOT, guide_block, run
@@ -84,7 +85,7 @@ def build(directory, scratch):
 
 
 def _write_base(path):
-    python, stdlib = Path(sys.executable).resolve(), Path(sysconfig.get_path("stdlib"))
+    python, stdlib = Path(sys.executable).resolve(), Path(sysconfig.get_path("stdlib")).resolve()
     tools = {f"bin/{name}": shutil.which(name) for name in ("sh", "bash", "sleep", "install")}
     binaries = [python, *tools.values(), *stdlib.glob("lib-dynload/*.so")]
     # Wheels may expect these of the system.
@@ -101,7 +102,7 @@ def _write_base(path):
     script.write_text(_PIP)
     script.chmod(0o755)
     with tarfile.open(path, "w", dereference=True) as archive:
-        for source in (python, stdlib, *sorted(libraries)):
+        for source in (python, stdlib, *sorted(set(map(normpath, libraries)))):
             archive.add(source, filter=is_wanted)
         for name, source in {**tools, "usr/local/bin/pip": script}.items():
             archive.add(source, name)

@@ -13,7 +13,6 @@ from pathlib import Path
 
 import pytest
 from real.needed import outside_ci, sampled
-from releases.versions import extract
 
 pytestmark = [pytest.mark.extras, pytest.mark.long, pytest.mark.processes]
 
@@ -58,7 +57,7 @@ def sdist(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the unpacked sdist."""
     base = tmp_path_factory.mktemp("sdist")
     with tarfile.open(build("sdist", ROOT, base / "dist")) as archive:
-        extract(archive, base)
+        archive.extractall(base)
     (tree,) = base.glob("gossamer-*")
     return tree
 

@@ -44,10 +44,8 @@ from ._world import World
 _PROGRESS_INTERVAL = 0.2
 # Virtual time is divided into this many steps, and after each one the real clock is checked.
 _PROGRESS_CHECKS = 2000
-# New objects between two garbage collections, instead of Python's 700.
+# New objects between two garbage collections, instead of Python's 2,000.
 _YOUNG_OBJECTS = 200_000
-# Python 3.12 freezes a few hundred objects of its own.
-_FROZEN_BY_PYTHON = 1000
 # Counts the runs of this process.
 _RUNS = count()
 
@@ -185,7 +183,7 @@ def _few_collections() -> Iterator[None]:
     """
     before = gc.get_threshold()
     # `unfreeze` would also release the objects that the program has frozen.
-    may_freeze = gc.get_freeze_count() < _FROZEN_BY_PYTHON
+    may_freeze = not gc.get_freeze_count()
     if may_freeze:
         gc.freeze()
     gc.set_threshold(_YOUNG_OBJECTS, 20, 50)

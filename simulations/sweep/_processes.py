@@ -36,7 +36,7 @@ _JOIN_TIMEOUT: Final = 5.0
 
 def cores() -> int:
     """Return the number of cores that this process may use."""
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    return os.process_cpu_count() or 1
 
 
 def in_processes(runs: Sequence[Run], workers: int) -> Generator[Outcome]:

@@ -19,8 +19,8 @@ def without_collections() -> Iterator[None]:
     try:
         yield
     finally:
-        # `unfreeze` would also release the objects that the program has frozen. PyPy has neither.
-        if hasattr(gc, "freeze") and not gc.get_freeze_count():
+        # `unfreeze` would also release the objects that the program has frozen.
+        if not gc.get_freeze_count():
             gc.freeze()
             gc.unfreeze()
         gc.enable()

@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 import trio
 from click.testing import CliRunner
-from releases.versions import extract
 from virtual.whole_peers import until
 
 from gossamer import Peer, PeerConfig, open_peer, run_in_thread
@@ -31,7 +30,7 @@ _WRITTEN_AT = 1_798_075_931.0  # in Unix seconds
 def stored(tmp_path: Path) -> Path:
     """Return the unpacked directory."""
     with tarfile.open(_ARCHIVE) as archive:
-        extract(archive, tmp_path)
+        archive.extractall(tmp_path)
     return tmp_path
 
 

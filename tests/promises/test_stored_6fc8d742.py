@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 import trio
-from releases.versions import extract
 from virtual.whole_peers import until
 
 from gossamer import PeerConfig
@@ -43,7 +42,7 @@ _LOOKUPS = {
 @pytest.fixture
 def recorded(tmp_path):
     with tarfile.open(Path(__file__).parent / "stored" / "6fc8d742.tar.xz") as archive:
-        extract(archive, tmp_path)
+        archive.extractall(tmp_path)
     return json.loads((tmp_path / "answers.json").read_text())
 
 

@@ -13,7 +13,6 @@ from typing import Any
 
 import pytest
 import trio
-from releases.versions import extract
 from virtual.whole_peers import until
 
 from gossamer import PeerConfig, TcpCheck, open_peer
@@ -57,7 +56,7 @@ async def test_every_interface_answers_as_before(tmp_path: Path, monkeypatch) ->
     # A stored TCP check names 10.0.0.6, which is no server of this test.
     monkeypatch.setattr(TcpCheck, "run", accept)
     with tarfile.open(Path(__file__).parent / "stored" / "b654ab5f.tar.xz") as archive:
-        extract(archive, tmp_path)
+        archive.extractall(tmp_path)
     stored = json.loads((tmp_path / "answers.json").read_text())
     shift = stored["written_at"] + 60 - time.time()
     anywhere = "127.0.0.1:0"

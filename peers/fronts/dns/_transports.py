@@ -29,8 +29,6 @@ from ._responder import DnsResponder, ResponseRateLimiter, Waiting
 
 # The kernel's default has room for about 250 queries.
 _RECEIVE_BUFFER = 1 << 20
-# `socket.IP_PKTINFO` exists from Python 3.14 on.
-_IP_PKTINFO = 8
 _ANCILLARY = 64
 _ADDRESSES = 256
 _LINK_LOCAL = b"\xfe\x80"
@@ -65,7 +63,7 @@ class WildcardSocket(PlainSocket):
         if own.family == socket.AF_INET6:
             own.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
         else:
-            own.setsockopt(socket.IPPROTO_IP, _IP_PKTINFO, 1)
+            own.setsockopt(socket.IPPROTO_IP, socket.IP_PKTINFO, 1)
 
     def receive(self, size: int) -> tuple[bytes, Path, Sender]:
         """As for a plain socket."""

@@ -195,7 +195,6 @@ def _start_on_loop(
     function: Callable[[], Awaitable[object]],
     call: _FunctionCall,
 ) -> Callable[[], None]:
-
     tasks: list[asyncio.Task[object]] = []
     stopped = threading.Event()
 

@@ -75,7 +75,7 @@ def report_key(subject: InstanceKey) -> str:
 
 
 # Returns the same object for equal texts, so that the instances of a service share its name.
-# `sys.intern` would keep the text forever in some versions of Python.
+# `sys.intern` would keep the text forever in free-threaded Python.
 _first_of_equal = lru_cache(maxsize=4096)(str)
 # The key of an instance with short names in ASCII, which pass all checks.
 _USUAL_KEY = re.compile(r"i\n(\w[!-.0-~]{0,99})\n(\w[!-.0-~]{0,99})", re.ASCII)

@@ -2,7 +2,6 @@
 
 import inspect
 import re
-import types
 from collections.abc import Iterable, Mapping
 from functools import partial
 from http import HTTPStatus
@@ -57,7 +56,7 @@ def schema_of(kind: Any, shared: dict[str, Schema]) -> Schema:
         return _annotated(schema_of(arguments[0], shared), arguments[1:])
     if origin is Literal:
         return {"enum": list(arguments)}
-    if origin in (Union, types.UnionType):
+    if origin is Union:
         return _union([schema_of(each, shared) for each in arguments])
     if isinstance(origin, type) and issubclass(origin, Mapping):
         return {"type": "object", "additionalProperties": schema_of(arguments[1], shared)}

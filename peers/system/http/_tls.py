@@ -159,7 +159,6 @@ class TlsStream(trio.abc.HalfCloseableStream):
             yield
         except trio.BrokenResourceError as error:
             # Load balancers connect and disconnect to see whether the port is open.
-            # Python 3.11.2 raises the second one.
             has_gone = isinstance(error.__cause__, ssl.SSLEOFError | ssl.SSLZeroReturnError)
             if isinstance(error.__cause__, ssl.SSLError) and not has_gone:
                 extra = {"about": self._address, "topic": "tls"}

@@ -106,11 +106,10 @@ def test_commands_that_run_at_once_lose_nothing():
 
 
 def handshake(server_files, host, client_files=None):
-    """Connect in memory, with the strict checks that Python 3.13 makes by default."""
+    """Connect in memory, with Python's strict checks."""
     server = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile="ca.pem")
     server.load_cert_chain(f"{server_files}.pem", f"{server_files}.key")
     client = ssl.create_default_context(cafile="ca.pem")
-    client.verify_flags |= ssl.VERIFY_X509_STRICT
     if client_files is not None:
         server.verify_mode = ssl.CERT_REQUIRED
         client.load_cert_chain(f"{client_files}.pem", f"{client_files}.key")

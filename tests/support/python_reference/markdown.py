@@ -1,11 +1,11 @@
-"""Signatures and docstrings as Markdown, with the same result on each version of Python."""
+"""Signatures and docstrings as Markdown."""
 
 import inspect
 import re
 import textwrap
 from collections.abc import Callable
 from inspect import Parameter
-from types import NoneType, UnionType
+from types import NoneType
 from typing import Annotated, ForwardRef, Literal, Union, get_args, get_origin
 
 _WIDTH = 88
@@ -32,7 +32,7 @@ def type_text(hint):
         return f"[{', '.join(map(type_text, hint))}]"
     if origin is Annotated:
         return type_text(arguments[0])
-    if origin in (Union, UnionType):
+    if origin is Union:
         return " | ".join(map(type_text, arguments))
     if origin is Literal:
         return f"Literal[{', '.join(map(repr, arguments))}]"

@@ -75,7 +75,7 @@ def meanwhile(conditions: Mapping[str, Callable[[], object]]) -> Iterator[None]:
 
 
 def everywhere[P: RunningPeer](
-    peers: "Sequence[P]", check: "Callable[[P], bool]", limit: float
+    peers: Sequence[P], check: Callable[[P], bool], limit: float
 ) -> None:
     """Wait until `check` is true for each of the peers."""
     for peer in peers:

@@ -15,7 +15,6 @@ from gossamer.peers.runtime.peer import open_peer_in
 from gossamer.peers.runtime.settings import NO_SERVER
 from gossamer.simulations.sweep import make_plan, tabulate
 from gossamer.testing import memory_mesh
-from releases.versions import extract
 
 _ARCHIVES = Path(__file__).parents[2] / "promises" / "stored"
 
@@ -23,7 +22,7 @@ _ARCHIVES = Path(__file__).parents[2] / "promises" / "stored"
 def unpack(release, directory):
     """Unpack the files of a release, and return the responses that it gave."""
     with tarfile.open(_ARCHIVES / f"{release}.tar.xz") as archive:
-        extract(archive, directory)
+        archive.extractall(directory)
     return json.loads((directory / "answers.json").read_text())
 
 

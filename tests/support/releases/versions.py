@@ -22,12 +22,6 @@ NO_HISTORY = "the git history here lacks"
 _START = "import sys; sys.path.insert(0, {!r}); from gossamer.cli import main; main()"
 
 
-def extract(archive: tarfile.TarFile, directory: Path) -> None:
-    """Unpack one of our own archives; Debian 12's Python has no filters for that yet."""
-    archive.extraction_filter = getattr(tarfile, "data_filter", None)
-    archive.extractall(directory)
-
-
 def earlier_version(directory: Path, commit: str = RELEASED) -> list[str]:
     """Extract the source of a version into a directory, and return its `gossamer` command.
 
@@ -40,7 +34,7 @@ def earlier_version(directory: Path, commit: str = RELEASED) -> list[str]:
     except OSError, subprocess.CalledProcessError:
         pytest.skip(f"{NO_HISTORY} {commit[:7]}: git fetch --unshallow")
     with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
-        extract(archive, directory)
+        archive.extractall(directory)
     return [sys.executable, "-c", _START.format(str(directory / "src"))]
 
 

@@ -69,7 +69,7 @@ class Program:
             self.process.stdin.close()
 
 
-def ends[P: "Program"](stack: ExitStack, program: P) -> P:
+def ends[P: Program](stack: ExitStack, program: P) -> P:
     """Return the program, which ends with the stack."""
     stack.callback(program.kill)
     return program

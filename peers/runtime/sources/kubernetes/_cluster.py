@@ -47,10 +47,8 @@ class Cluster:
             context = ssl.create_default_context(cafile=self.account / "ca.crt")
         except (OSError, ssl.SSLError) as error:
             raise ApiUnavailable(f"{self.account}/ca.crt cannot be used ({error})") from None
-        # The certificates of many clusters do not pass the strict checks of Python 3.13.
+        # The certificates of many clusters do not pass Python's strict checks.
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-        # The cluster's authority may be an intermediate one, whose root the pod does not have.
-        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         return context
 
     @property

@@ -34,7 +34,6 @@ async def open_http_lab(**settings: Any) -> AsyncIterator[tuple[HttpLab, Authent
 def encrypt(wire: Wire, ca: Path, certificate: Path | None = None) -> Wire:
     """Start TLS on a connection."""
     context = ssl.create_default_context(cafile=ca)
-    context.options &= ~getattr(ssl, "OP_IGNORE_UNEXPECTED_EOF", 0)  # set in Python 3.11.2
     if certificate is not None:
         context.load_cert_chain(certificate)
     stream = trio.SSLStream(wire.stream, context, server_hostname="peer.example")

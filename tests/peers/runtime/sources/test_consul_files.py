@@ -115,10 +115,9 @@ def test_a_mistake_is_named_with_its_service(tmp_path: Path, document: Any, said
 
 
 def test_a_comma_at_the_end_is_refused_with_a_line(tmp_path: Path) -> None:
-    """Python 3.13 and later point at the comma, earlier versions at the bracket."""
     path = tmp_path / "a.json"
     path.write_text('{"service": {\n  "name": "a",\n  "port": 80,\n}}\n')
-    with pytest.raises(ConfigError, match=r"a.json is not JSON: .* \(at line [34]\)"):
+    with pytest.raises(ConfigError, match=r"a.json is not JSON: .* \(at line 3\)"):
         read_services(path)
 
 

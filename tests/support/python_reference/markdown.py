@@ -6,7 +6,7 @@ import textwrap
 from collections.abc import Callable
 from inspect import Parameter
 from types import NoneType
-from typing import Annotated, ForwardRef, Literal, Union, get_args, get_origin
+from typing import Annotated, ForwardRef, Literal, TypeAliasType, Union, get_args, get_origin
 
 _WIDTH = 88
 # An example loses its indentation if it is all that follows a docstring's first line.
@@ -30,6 +30,8 @@ def type_text(hint):
         return getattr(hint, "__forward_arg__", hint)
     if isinstance(hint, list):
         return f"[{', '.join(map(type_text, hint))}]"
+    if isinstance(hint, TypeAliasType):  # users cannot import its name
+        return type_text(hint.__value__)
     if origin is Annotated:
         return type_text(arguments[0])
     if origin is Union:

@@ -134,7 +134,8 @@ def test_what_is_private_to_a_folder_is_imported_in_it_alone() -> None:
 @pytest.mark.processes
 def test_the_registry_loads_neither_trio_nor_sockets() -> None:
     """Packages without I/O must not load it through their own imports either."""
-    code = "import sys, gossamer.peers.model, gossamer.peers.state.registry, gossamer.gossip;"
+    code = "import pathlib, sys; del sys.modules['fcntl'];"  # pathlib copies files with it
+    code += "import gossamer.peers.model, gossamer.peers.state.registry, gossamer.gossip;"
     code += "import gossamer.peers.balancing.policies;"
     code += "from gossamer.peers import Registry;"
     code += "print(*sorted({'trio', 'socket', 'fcntl', 'h11', 'ssl'} & set(sys.modules)))"

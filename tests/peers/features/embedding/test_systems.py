@@ -24,6 +24,7 @@ _PRETEND = """
 import asyncio, concurrent.futures.process, ctypes, http.client, multiprocessing, os, signal
 import errno, fcntl, pathlib, select, socket, ssl, stat, subprocess, sys, tempfile, time, types
 import anyio._backends._asyncio, click, httpx, ifaddr, rich.console, trio
+asyncio.new_event_loop().close()  # it chooses the class of all later loops
 # `multiprocessing` still works as on Linux, so it keeps its POSIX names.
 if "sweep" in sys.argv:
     from multiprocessing import popen_fork, popen_spawn_posix, resource_tracker

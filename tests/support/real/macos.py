@@ -35,6 +35,7 @@ def _remove_linux_names():
             delattr(module, name)
             if name in getattr(module, "__all__", ()):
                 module.__all__.remove(name)
+    os.process_cpu_count = os.cpu_count  # as without `sched_getaffinity`
 
 
 def _report_darwin():

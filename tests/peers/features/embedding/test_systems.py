@@ -47,6 +47,9 @@ for module, names in missing.items():
     for name in names.split():
         if hasattr(module, name):
             delattr(module, name)
+# The standard library has chosen these by the names above.
+import shutil
+os.process_cpu_count, shutil._rmtree_impl = os.cpu_count, shutil._rmtree_unsafe
 def fail(module, name, when=lambda *_, **__: True):
     function = getattr(module, name)
     def checked(*arguments, **options):

@@ -26,7 +26,7 @@ FLOORS = {
     "after the window": (0.9, 0.85, 0.8, 0.15, 0.1, 0.75, 0.05),
 }
 SEEDS = (0, 2, 3)
-SAMPLES = 240
+SAMPLES = 720
 """For each seed, phase and group."""
 
 

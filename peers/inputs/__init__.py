@@ -6,7 +6,11 @@ For the same reason it has `routes`, the requests that commands and clients send
 
 from typing import Any
 
-from ._client_credentials import Credentials as Credentials, clean_token as clean_token
+from ._client_credentials import (
+    Credentials as Credentials,
+    clean_token as clean_token,
+    client_context as client_context,
+)
 from ._durations import read_duration as read_duration
 from ._end_causes import describe_end as describe_end
 from ._error_hints import nearest as nearest, our_names as our_names, suggest as suggest

@@ -1,15 +1,11 @@
 """The token and the TLS files with which a client connects to a peer."""
 
-from __future__ import annotations
-
+import os
 import re
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy import ssl
 
 from ._text_files import at_home
-
-if TYPE_CHECKING:
-    import os
-    import ssl
 
 # The tokens of RFC 6750, section 2.1, and all other visible ASCII characters.
 _TOKEN = re.compile(r"[!-~]{1,4096}")
@@ -33,11 +29,9 @@ class Credentials(NamedTuple):
 
     def tls(self) -> ssl.SSLContext:
         """Return the TLS context for connections; raises `ValueError` that names the wrong file."""
-        import ssl
-
         ca, certificate, key = map(at_home, (self.ca, self.certificate, self.key))
         try:
-            context = ssl.create_default_context(cafile=ca)
+            context = client_context(ca)
         except OSError as error:
             raise ValueError(f"{self.ca} {_why(error)}") from None
         if certificate is not None:
@@ -47,6 +41,14 @@ class Credentials(NamedTuple):
                 files = self.certificate if self.key is None else f"{self.certificate}, {self.key}"
                 raise ValueError(f"{files}: {_why(error)}") from None
         return context
+
+
+def client_context(ca: str | os.PathLike[str] | None = None) -> ssl.SSLContext:
+    """Return a context that verifies servers, by this authority or else by the system's."""
+    context = ssl.create_default_context(cafile=ca)
+    # It refuses an authority from plain `openssl req -x509`, and those of many Kubernetes clusters.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
 
 
 def clean_token(text: str) -> str:

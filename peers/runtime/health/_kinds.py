@@ -11,6 +11,7 @@ from pathlib import Path
 import trio
 
 from gossamer.gossip import show_value
+from gossamer.peers.inputs import client_context
 from gossamer.peers.inputs.environment import environment_without_key
 from gossamer.peers.inputs.windows import WINDOWS, describe_errno, refuse_on_windows
 from gossamer.peers.model import (
@@ -99,7 +100,7 @@ def reason(error: OSError) -> str:
 # Reading the certificates of all authorities takes 10 ms.
 @lru_cache
 def _context(verify: bool, protocol: str | None) -> ssl.SSLContext:
-    context = ssl.create_default_context()
+    context = client_context()
     if not verify:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE

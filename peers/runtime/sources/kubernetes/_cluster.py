@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from gossamer.peers.inputs import client_context
 from gossamer.peers.model import ConfigError, check_port
 from gossamer.peers.runtime.sources import ApiUnavailable
 
@@ -44,12 +45,9 @@ class Cluster:
     def tls(self) -> ssl.SSLContext:
         """Return the settings of TLS."""
         try:
-            context = ssl.create_default_context(cafile=self.account / "ca.crt")
+            return client_context(self.account / "ca.crt")
         except (OSError, ssl.SSLError) as error:
             raise ApiUnavailable(f"{self.account}/ca.crt cannot be used ({error})") from None
-        # The certificates of many clusters do not pass Python's strict checks.
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-        return context
 
     @property
     def namespace(self) -> str:

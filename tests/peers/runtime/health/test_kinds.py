@@ -16,6 +16,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
+from samples.certificates import identity
 from trio.testing import MockClock
 
 from gossamer.peers import BadInput, Check, CommandCheck, HttpCheck, TcpCheck
@@ -31,6 +32,7 @@ from gossamer.peers.runtime.health import (
 )
 from gossamer.peers.runtime.health._alarms import Alarms
 from gossamer.peers.runtime.health._base import authority
+from gossamer.peers.runtime.health._kinds import _context
 from gossamer.peers.runtime.health._prober import ProbeLimits
 from gossamer.peers.runtime.health._runner import CheckRunner, CheckStates
 from gossamer.peers.sdk.checks import ProgramCheck
@@ -148,6 +150,21 @@ async def test_https_needs_a_valid_certificate_unless_told_otherwise(tmp_path: P
         assert "certificate" in await failure(HttpCheck("/", tls=True), target)
         output = await HttpCheck("/", tls=True, verify=False).run(target)
     assert output == f"GET https://127.0.0.1:{target.port}/: 204 No Content"
+
+
+@pytest.mark.sockets
+async def test_https_accepts_an_authority_without_key_usage(tmp_path, monkeypatch, request):
+    """`openssl req -x509` makes such a one, which Python refuses by default."""
+    issuer = identity("authority")
+    (tmp_path / "ca.pem").write_bytes(issuer.public)
+    (tmp_path / "server.pem").write_bytes(identity("127.0.0.1", issuer).pem)
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
+    _context.cache_clear()
+    request.addfinalizer(_context.cache_clear)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(tmp_path / "server.pem")
+    async with server(b"HTTP/1.1 204 Fine\r\n\r\n", tls) as target:
+        assert (await HttpCheck("/", tls=True).run(target)).endswith("204 No Content")
 
 
 @pytest.mark.parametrize(

@@ -36,7 +36,7 @@ from gossamer.peers.model import (
 from gossamer.peers.model.api import Condition, DeregisterFields
 from gossamer.peers.model.broadcasts import Broadcast
 from gossamer.peers.model.queries import QueryResult
-from gossamer.peers.model.regions import RegionInfo
+lazy from gossamer.peers.model.regions import RegionInfo
 
 
 class Listing[Item](Protocol):

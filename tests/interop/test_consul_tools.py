@@ -80,7 +80,7 @@ def test_spring_uses_its_token_for_settings_and_services(
 
 @pytest.mark.skipif(
     not (BUILD / "consul-template").exists(),
-    reason="`make interop-all` builds consul-template if there is go 1.26.4 or later",
+    reason="`make interop-all` builds consul-template",
 )
 def test_consul_template_follows_services_and_keys(
     peers: Peers, mesh: list[RunningPeer], stack: ExitStack, tmp_path: Path

@@ -1,6 +1,6 @@
 module gossamer/benchmarks/memberlist
 
-go 1.25.0
+go 1.27
 
 require github.com/hashicorp/memberlist v0.7.0
 

@@ -21,7 +21,7 @@ USUAL: Final[tuple[Kind, ...]] = ("python-0.1.17", "python-3.2.0")
 """One client for HTTP and one for gRPC, which CI tries."""
 KINDS: Final[tuple[Kind, ...]] = (*USUAL, "java", "javascript", "python-2.0.11")
 COMPILED: Final[tuple[Kind, ...]] = ("go", "rust")
-"""They exist only where `make interop-all` has found their compilers."""
+"""`make interop-all` builds them; the one in Rust only if there is Cargo."""
 
 
 def nacos_port() -> int:

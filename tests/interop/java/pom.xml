@@ -5,7 +5,7 @@
   <parent>
     <groupId>org.springframework.boot</groupId>
     <artifactId>spring-boot-starter-parent</artifactId>
-    <version>3.5.7</version>
+    <version>4.2.1</version>
     <relativePath/>
   </parent>
 
@@ -18,13 +18,14 @@
     <module>registry</module>
     <module>service</module>
     <module>consul-service</module>
+    <module>consul-4-service</module>
     <module>nacos-service</module>
     <module>nacos-client</module>
   </modules>
 
   <properties>
-    <java.version>17</java.version>
-    <spring-cloud.version>2025.0.0</spring-cloud.version>
+    <java.version>25</java.version>
+    <spring-cloud.version>2026.0.1</spring-cloud.version>
   </properties>
 
   <dependencyManagement>
@@ -43,6 +44,24 @@
   <build>
     <directory>${maven.multiModuleProjectDirectory}/../../../build/interop/${project.artifactId}</directory>
     <plugins>
+      <plugin>
+        <groupId>org.apache.maven.plugins</groupId>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <executions>
+          <execution>
+            <goals>
+              <goal>enforce</goal>
+            </goals>
+            <configuration>
+              <rules>
+                <requireMavenVersion>
+                  <version>3.10</version>
+                </requireMavenVersion>
+              </rules>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-dependency-plugin</artifactId>

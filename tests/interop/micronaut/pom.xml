@@ -14,8 +14,8 @@
   <version>1</version>
 
   <properties>
-    <jdk.version>17</jdk.version>
-    <release.version>17</release.version>
+    <jdk.version>25</jdk.version>
+    <release.version>25</release.version>
   </properties>
 
   <dependencies>
@@ -45,6 +45,24 @@
   <build>
     <directory>${project.basedir}/../../../build/interop/micronaut</directory>
     <plugins>
+      <plugin>
+        <groupId>org.apache.maven.plugins</groupId>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <executions>
+          <execution>
+            <goals>
+              <goal>enforce</goal>
+            </goals>
+            <configuration>
+              <rules>
+                <requireMavenVersion>
+                  <version>3.10</version>
+                </requireMavenVersion>
+              </rules>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-dependency-plugin</artifactId>

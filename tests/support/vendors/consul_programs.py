@@ -216,7 +216,9 @@ def spring_service(
         settings["management.health.consul.enabled"] = False
         for part in ("config", "discovery"):
             settings[f"spring.cloud.consul.{part}.acl-token"] = token
-    return Spring(directory, "consul-service", name, settings)
+    # Version 5.1 ignores a failed heartbeat, so it never registers again.
+    kind = "consul-4-service" if "heartbeat" in discovery else "consul-service"
+    return Spring(directory, kind, name, settings)
 
 
 class Traefik(Program):

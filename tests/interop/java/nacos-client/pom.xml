@@ -14,7 +14,14 @@
     <dependency>
       <groupId>com.alibaba.nacos</groupId>
       <artifactId>nacos-client</artifactId>
-      <version>3.2.1</version>
+      <version>3.3.1</version>
+      <exclusions>
+        <!-- Only for Logback 1.2; this version of it does not resolve. -->
+        <exclusion>
+          <groupId>com.alibaba.nacos</groupId>
+          <artifactId>nacos-logback-adapter-12</artifactId>
+        </exclusion>
+      </exclusions>
     </dependency>
   </dependencies>
 </project>

@@ -85,8 +85,12 @@ class Player:
 
     def play(self, transcript: Path) -> Iterator[str]:
         """Yield each difference between the answers, with the request."""
+        # A peer checks this persistent instance, so it must be one that the test has started.
+        text = re.sub(
+            r"10\.5\.0\.1(\W+(?:port\W+)?)1\b", r"127.0.0.1\g<1>8848", transcript.read_text()
+        )
         # The real servers listened at 8848, where clients registered them as instances.
-        text = re.sub(r"\b8848\b", str(self._port), transcript.read_text())
+        text = re.sub(r"\b8848\b", str(self._port), text)
         text = text.replace("secret12", SECRET)
         _, *lines = map(json.loads, text.splitlines())
         paced, behind = False, None

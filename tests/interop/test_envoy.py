@@ -193,7 +193,8 @@ def test_a_request_without_a_service_is_refused(peers: Peers, shop: Shop) -> Non
     eventually(lambda: caller.hears("a"), LIMIT)
     with pytest.raises(HTTPError, match="404") as refused:
         urllib.request.urlopen(f"http://{shop.envoy}/", timeout=10)
-    assert "Call a service by its name" in refused.value.read().decode()
+    with refused.value as response:
+        assert "Call a service by its name" in response.read().decode()
     caller.end()
 
 

@@ -21,7 +21,8 @@ async def test_a_crashed_instance_costs_retries_for_a_second(
 
     After a second, no call goes to the crashed instance.
     """
-    async with memory_mesh(5) as mesh:
+    # With a lifeline, the instance may be gone before any call meets it.
+    async with memory_mesh(5, protocol={"lifelines": False}) as mesh:
         for port in range(1, 5):
             mesh.peers[port].register("orders", port=port)
         await mesh.peers[0].wait_for("orders", 4)

@@ -202,7 +202,7 @@ async def test_a_service_stays_listed_and_drained_through_a_mistake_in_a_new_che
         async with open_client(peer) as client:
             (entry,) = await client.read("health/service/web")
         assert entry["Checks"][-1]["Status"] == "critical"
-        assert "gossamer info" in entry["Checks"][-1]["Output"]
+        assert "that peer's log says why" in entry["Checks"][-1]["Output"]
         (files / "check.json").unlink()
         await until(lambda: shown(peer) == before, 5)
 

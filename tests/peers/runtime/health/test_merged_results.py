@@ -15,6 +15,8 @@ from virtual.checked_site import (
 )
 from virtual.whole_peers import until
 
+from gossamer.simulations.network import Rule
+
 pytestmark = pytest.mark.long
 USES_GIT = pytest.mark.processes
 LONG = {"name": "ttl", "ttl": 300}
@@ -71,6 +73,25 @@ async def test_watchers_see_one_change_if_a_spares_copy_overtakes_the_owner(
             site.report(number, status)
             await trio.sleep(2)
         assert site.wakeups == 20
+
+
+class SlowReport(Rule):
+    def judge(self, packet, fabric):
+        return 0.5 if packet.destination[0] == "10.0.0.1" and b"later" in packet.data else None
+
+
+async def test_no_check_expires_while_a_later_report_is_on_its_way(autojump_clock, tmp_path):
+    """Peer 2 ends its outdated result, and the owner hears of that before the report to peer 4."""
+    async with open_site(tmp_path) as site:
+        await site.start(4)
+        await site.register((1, 2, 4), LONG)
+        site.report(2, "warning")
+        await trio.sleep(10)
+        site.town.network.fabric.add(SlowReport())
+        site.report(4, "passing", output="later")
+        for _ in range(300):
+            await trio.sleep(0.01)
+            assert site.status(1) == "UP"
 
 
 async def test_steady_reports_to_two_peers_publish_nothing(autojump_clock, tmp_path):

@@ -130,7 +130,8 @@ async def test_a_side_without_a_quorum_stays_marked_until_the_healing(
         town.network.heal()
         peers = peers_of([*far, *near])
         await until(lambda: not any(map(marks, peers)), 60, interval=1)
-        assert all(alive(peer) == len(peers) for peer in peers)
+        # The mark ends when few are missing. A peer that misses a rumor pings within a period.
+        await until(lambda: all(alive(peer) == len(peers) for peer in peers), 1)
 
 
 RESTARTS = [

@@ -19,6 +19,7 @@ from urllib.parse import quote, unquote, urlsplit
 import trio
 
 from gossamer.peers.fronts.eureka.codec import read_instance
+from gossamer.peers.inputs import client_context
 from gossamer.peers.model import KnownStatus, Registration
 
 from ._eureka_listing import ForeignListing, Unreadable
@@ -273,7 +274,7 @@ def _get(url: str, path: str, credentials: str) -> tuple[int, Any, str | None]:
     """
     from http.client import HTTPException
     from urllib.error import HTTPError, URLError
-    from urllib.request import ProxyHandler, Request, build_opener
+    from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
     request = Request(f"{url}/{path}")
     request.add_header("Accept", "application/json")
@@ -282,9 +283,10 @@ def _get(url: str, path: str, credentials: str) -> tuple[int, Any, str | None]:
         # Unredirected: another server must not get the password.
         basic = b64encode(credentials.encode()).decode()
         request.add_unredirected_header("Authorization", f"Basic {basic}")
+    # Eureka's clients ignore the proxies of the environment, too.
+    opener = build_opener(ProxyHandler({}), HTTPSHandler(context=client_context()))
     try:
-        # Eureka's clients ignore the proxies of the environment, too.
-        with build_opener(ProxyHandler({})).open(request, timeout=_TIMEOUT) as answer:
+        with opener.open(request, timeout=_TIMEOUT) as answer:
             data = answer.read(_ANSWER_LIMIT)
             if answer.headers.get("Content-Encoding") == "gzip":
                 with gzip.GzipFile(fileobj=BytesIO(data)) as packed:

@@ -27,9 +27,9 @@ class Exchange(RegistryBench):
         self.resume(record(**checked(MINE)))
         self.check, self.due_at = SharedCheck(ONE, "ttl", TTL), TTL
 
-    def hears(self, peer, at, status="passing", *, since=-20, is_valid=True):
+    def hears(self, peer, at, status="passing", *, since=-20, is_valid=True, ttl=TTL):
         """Deliver the record of a peer that has registered at this time, with its result."""
-        heard = TtlResult("ttl", status, ms(since), "", is_valid, TTL * 1000)
+        heard = TtlResult("ttl", status, ms(since), "", is_valid, ttl * 1000)
         self.put(peer, record(**checked(at), heard_by=peer, heard=[heard]))
 
     def get_report(self, status="passing"):
@@ -82,10 +82,11 @@ def test_a_result_from_a_disk_without_shared_results_is_valid(peer):
 def test_a_later_result_elsewhere_ends_the_ttl_here(peer):
     peer.hears("a", EARLIER)
     peer.get_report()
-    peer.hears("a", EARLIER, since=1)
+    peer.hears("a", EARLIER, since=1, ttl=2)
     assert peer.exchange() == inf
-    peer.hears("a", EARLIER, since=1, is_valid=False)
-    assert peer.exchange() == -inf
+    peer.run(3)
+    peer.hears("a", EARLIER, since=1, is_valid=False, ttl=2)
+    assert peer.exchange() == 3 < peer.due_at
 
 
 def test_the_result_of_a_vanished_record_lasts_for_one_ttl(peer):

@@ -293,9 +293,11 @@ def test_an_instance_gets_the_ip_version_of_its_server(lab, forms, seeds_by, lis
     expected = [host.addresses[listen == "::"] for host in servers]
     assert sorted(addresses.values()) == expected
     assert addresses[f"orders-{expected[0]}-8000"] == expected[0]
-    # The first server has waited for its seed, and a check fails until its port is open.
+    # The first server has waited for its seed. Until the port is open, a check fails, and on a
+    # busy machine `exec` says that it waits.
+    usual = "INFO|check of .* is critical|gets no calls until"
     lines = logs[-1].read_text().splitlines()
-    assert [line for line in lines if not re.search("INFO|check of .* is critical", line)] == []
+    assert [line for line in lines if not re.search(usual, line)] == []
 
 
 def test_register_warns_if_the_port_accepts_only_elsewhere(lab):

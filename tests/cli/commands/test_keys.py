@@ -249,6 +249,7 @@ def test_keys_are_not_changed_from_another_address(starter: Peers, tmp_path: Pat
             with urllib.request.urlopen(f"http://{host}:{port}/v1/{route}", data, 10) as answer:
                 return int(answer.status)
         except urllib.error.HTTPError as error:
+            error.close()
             return error.code
 
     assert ask(own, None) == 200

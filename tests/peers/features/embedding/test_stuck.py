@@ -147,10 +147,17 @@ def test_close_waits_for_the_last_write(released, caplog, monkeypatch, tmp_path)
 def test_close_reports_a_disk_that_hangs(released, caplog, monkeypatch, tmp_path):
     peer = start_peer(CONFIG.merge(data_dir=tmp_path))
     monkeypatch.setattr(_disk_writer, "_LAST_WRITE", STALL)
-    monkeypatch.setattr(DiskWriter, "_write_here", lambda *_: released.wait(LIMIT))
+    writers = []
+
+    def hang(writer, *_):
+        writers.append(writer)
+        return released.wait(LIMIT)
+
+    monkeypatch.setattr(DiskWriter, "_write_here", hang)
     peer.kv.put("key", "value")
     peer.close()
     assert "the last changes may not be on disk" in caplog.text
+    writers[0]._file.close()  # the peer leaves it to the write that hangs
 
 
 def test_a_stuck_start_fails(released, monkeypatch):

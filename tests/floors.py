@@ -23,4 +23,4 @@ def floors() -> Iterator[str]:
 
 
 if __name__ == "__main__":
-    sys.stdout.writelines(f"{each}\n" for each in (*floors(), _WERKZEUG))
+    sys.stdout.writelines(f"{pin}\n" for pin in (*floors(), _WERKZEUG))

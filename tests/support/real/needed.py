@@ -35,7 +35,7 @@ def missing(*programs: str) -> str | None:
     if not absent:
         return None
     names = " and ".join(_RELEASES.get(program, program) for program in absent)
-    packages = " ".join(_PACKAGES.get(each, each) for each in absent if each not in _RELEASES)
+    packages = " ".join(_PACKAGES.get(name, name) for name in absent if name not in _RELEASES)
     return f"needs {names}" + (f" (on Debian: apt-get install {packages})" if packages else "")
 
 

@@ -33,7 +33,7 @@ from gossamer.peers.system.http import HttpError, Request, current_caller, json_
 
 from ._catalog import check_joined
 from ._datacenters import Datacenters
-from ._documents import service_id
+from ._documents import has_id, service_id
 from ._local_id_index import may_change
 from ._mapping import (
     Document,
@@ -299,7 +299,7 @@ class CatalogWrites:
 
     def _is_on(self, instance: Instance, node: str, id: object) -> bool:
         """Whether an instance is on a node, and has this id if one is given."""
-        if not self._nodes.is_readable(instance) or (id and service_id(instance) != id):
+        if not self._nodes.is_readable(instance) or (id and not has_id(instance, id)):
             return False
         return self._nodes.of(instance).name.lower() == node.lower()
 

@@ -65,16 +65,18 @@ async def test_a_definition_means_the_same_in_a_file_and_in_a_request(
         assert differences(await view_of(by_file), await view_of(by_request)) == []
 
 
-async def test_native_ids_stay_and_the_port_takes_only_consuls(autojump_clock, town, files):
+async def test_native_ids_stay_and_work_at_the_port(autojump_clock, town, files):
     define(files, {"name": "job", "port": 82, "check": {"ttl": "1h"}})
     peer, native = await town.start(1, services_dir=files), "job-10.0.0.1-82"
     assert [check.name for check in peer.find("job", native).checks] == ["check"]
     async with open_client(peer) as client:
-        assert (await client.put(f"agent/check/pass/{native}:check")).status == 404
-        assert (await client.put(f"agent/service/maintenance/{native}?enable=true")).status == 404
-        await client.done("agent/check/pass/service:job")
+        await client.done(f"agent/check/pass/{native}:check")
         await until(lambda: peer.lookup("job"), 1)
-        await client.done("catalog/deregister", {"Node": "p1", "ServiceID": "job"})
+        assert await client.passing("job") == ["job"]
+        assert (await client.read(f"agent/service/{native}"))["Address"] == "10.0.0.1"
+        await client.done(f"agent/service/maintenance/{native}?enable=true")
+        assert await client.passing("job") == []
+        await client.done("catalog/deregister", {"Node": "p1", "ServiceID": native})
         assert not peer.lookup("job", all=True)
 
 
@@ -109,19 +111,18 @@ async def test_new_hosts_take_neither_the_id_nor_the_drain(
     autojump_clock, town, files, service, native
 ):
     define(files, service | {"check": {"ttl": "1h", "status": "passing"}})
-    shown = service.get("id", "exp")
     first = await town.start(1, services_dir=files)
     first.set_status("exp", native, "OUT_OF_SERVICE")
     _, third = [await town.start(number, services_dir=files) for number in (2, 3)]
     async with open_client(third) as client:
-        await client.done(f"agent/check/fail/service:{shown}")
+        await client.done(f"agent/check/fail/{native}:check")
         await trio.sleep(5)
         assert listed(first) == [
             ("p1", native, "OUT_OF_SERVICE"),
             ("p2", f"{native}@p2", "UP"),
             ("p3", f"{native}@p3", "DOWN"),
         ]
-        await client.done(f"agent/service/maintenance/{shown}?enable=true")
+        await client.done(f"agent/service/maintenance/{native}?enable=true")
         assert listed(third)[2] == ("p3", f"{native}@p3", "OUT_OF_SERVICE")
 
 

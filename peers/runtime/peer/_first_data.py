@@ -7,6 +7,7 @@ Only `gossamer run` does so, if its operator has said nothing about a data direc
   drains, rules and Nacos' edits, and the registrations of other registries' clients.
 - Once the mesh has had such data or a disk, a refusal would save nothing, so there is none.
   That outlasts the data: a script may delete all of it, in order to write it again.
+- Nor is there one before the join, or while a seed is missing: that may be the peer with the disk.
 """
 
 from collections.abc import Iterable, Mapping
@@ -59,8 +60,10 @@ class FirstData:
             self.check()
 
     def check(self) -> None:
-        """Check a write of stored data; before the join, nothing is known about the mesh."""
-        if not (self._needs_disk and self._state.registry.readiness.joined):
+        """Check a write of stored data."""
+        if not self._needs_disk:
+            return
+        if not self._state.registry.readiness.joined or self._gossip.misses_seed:
             return
         has_disk = any(member_has_disk(each) for each in self._gossip.members.values())
         if not (has_disk or self._has_instances()):

@@ -82,6 +82,19 @@ async def test_the_first_stored_data_is_refused_until_a_disk_joins(name, autojum
         assert (await ask(ports, STORED[name])).status < 300
 
 
+@pytest.mark.parametrize("returns", [False, True])
+async def test_a_seed_that_is_missing_may_have_a_disk(returns, autojump_clock):
+    """As when the host with the disk is the last to return from an outage."""
+    async with running(["10.0.0.1:7940", "10.0.0.2:7940", "10.0.0.3:7940"]) as (town, start):
+        await town.start(2, join=())
+        ports = await start()
+        await ports.peer.joined()
+        if returns:
+            await town.start(3, join=["10.0.0.1:7940"])
+            await until(lambda: alive(ports.peer) == 3, 5)
+        assert (await ask(ports, STORED["key"])).status == (409 if returns else 201)
+
+
 async def test_what_steers_traffic_or_expires_passes_and_is_no_first_key(autojump_clock):
     async with running() as (_, start):
         ports = await start()
@@ -176,6 +189,19 @@ async def test_an_import_states_the_refusal_once_and_writes_its_rules(autojump_c
         outcome = await run_over((await start()).native, "kv", "import", str(file))
     assert (outcome.code, outcome.err.count("has a disk")) == (2, 1)
     assert "Wrote 1 key, and skipped 5." in outcome.err
+
+
+async def test_a_refused_merge_says_that_nothing_was_restored(autojump_clock, tmp_path):
+    async with open_town() as town:
+        peer = await town.start(2, join=(), data_dir=tmp_path)
+        peer.kv.put("a", "1")
+        await peer.leave()
+    async with running() as (_, start):
+        ports = await start()
+        outcome = await run_over(ports.native, "snapshot", "restore", "--merge", str(tmp_path))
+    assert (outcome.code, outcome.err.count("has a disk")) == (2, 1)
+    assert "Nothing was restored." in outcome.err
+    assert "may have been merged" not in outcome.err
 
 
 @pytest.mark.processes

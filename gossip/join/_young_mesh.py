@@ -7,15 +7,15 @@ holds the first requests while the mesh is young, and one of several seeds marks
 
 from math import inf
 
-from gossamer.gossip.admission import Seeds
+from gossamer.gossip.admission import MeshIds, Seeds
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.state import ConditionChanged, Reason
 from gossamer.gossip.sync import Exchanges, SyncExchange
 
 # In seconds: members ping their lost seeds within this time.
 _FOUND_WITHIN = 2.0
-# In milliseconds: a member that started this much earlier shows that the mesh is not new.
-_OLDER_MS = 2000
+# In seconds: a member that ran this much earlier shows that the mesh is not new.
+_OLDER = 2.0
 _REASON = Reason(
     "catching-up",
     "this peer and other seeds have just founded a mesh, and members of an earlier one may not"
@@ -27,14 +27,25 @@ class YoungMesh(Component):
     """Notes whether a peer that has just started has met only equally new peers."""
 
     def __init__(
-        self, context: Context, exchanges: Exchanges, seeds: Seeds, now: float, *, restarted: bool
+        self,
+        context: Context,
+        exchanges: Exchanges,
+        seeds: Seeds,
+        mesh_ids: MeshIds,
+        now: float,
+        *,
+        restarted: bool,
     ) -> None:
         super().__init__(context)
         self._seeds = seeds
+        self._mesh_ids = mesh_ids
+        self._started = now
         self._until = now + _FOUND_WITHIN
         self.reason: Reason | None = None
         self.head_start = inf if restarted else 0.0
         """For how many seconds the mesh whose state it has received ran before this peer."""
+        self.is_cofounder = False
+        """Whether its mesh began after its start, and it would have founded one without others."""
         if not restarted:
             context.signals.joined.listen(self._joined)
             exchanges.ended.listen(self._exchange_ended)
@@ -44,11 +55,12 @@ class YoungMesh(Component):
         # parts can both end in between.
         is_whole = failure is None and exchange.peer is not None and exchange.owners is None
         if is_whole and now < self._until:
-            self.head_start = max(self.head_start, self._oldest_lead_ms() / 1000)
+            self.head_start = max(self.head_start, self._lead(now))
 
     def _joined(self, now: float) -> None:
+        self.is_cofounder |= not self._seeds.required and self._mesh_lead(now) <= 0
         is_early = now < self._until
-        if is_early and self._is_one_of_several_seeds() and self._oldest_lead_ms() <= _OLDER_MS:
+        if is_early and self._is_one_of_several_seeds() and self._lead(now) <= _OLDER:
             self.reason = _REASON
             self._timers.at(self._until, self._end)
 
@@ -56,10 +68,16 @@ class YoungMesh(Component):
         addresses, others = self._seeds.addresses, self._seeds.others
         return len(addresses) > 1 and (self._me.address in addresses or others != addresses)
 
-    def _oldest_lead_ms(self) -> int:
-        """Return how long before this peer the oldest listed member started."""
+    def _lead(self, now: float) -> float:
+        """Return how long before this peer a listed member already ran in this mesh."""
         born = self._me.born
-        return max((born - row.born for row in self._table), default=0)
+        oldest_ms = max((born - row.born for row in self._table), default=0)
+        # A member may be older than its mesh: it has waited for this seed.
+        return min(oldest_ms / 1000, self._mesh_lead(now))
+
+    def _mesh_lead(self, now: float) -> float:
+        """Return how long before this peer's start its mesh was founded."""
+        return self._mesh_ids.age(now) - (now - self._started)
 
     def _end(self, _now: float) -> None:
         self.reason = None

@@ -232,10 +232,14 @@ class Saving:
         is_alone = any(reason.code == "alone" for reason in self._reasons())
         if gossip.has_founded and not is_alone:
             return
-        why = "has reached no seed" if is_alone or not gossip.joined else "has lost its mesh"
+        if is_alone or not gossip.joined:
+            why, suspects = "has reached no seed", "its seeds"
+        else:
+            # Confirmations are datagrams, so a peer that joins over TCP alone gets none.
+            why, suspects = "has lost its mesh", "that its seeds run and UDP passes"
         sentence = (
-            f"this peer {why}, so its last changes of keys or instances may be lost: check its"
-            " seeds, and make the changes again"
+            f"this peer {why}, so its last changes of keys or instances may be lost: check"
+            f" {suspects}, and make the changes again"
         )
         logger.error("%s", sentence, extra={"peer": gossip.name})
         if not gossip.has_founded:

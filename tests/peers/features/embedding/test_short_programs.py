@@ -4,7 +4,7 @@ import asyncio
 import subprocess
 import sys
 from base64 import b64encode
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 
 import pytest
 import trio
@@ -14,6 +14,7 @@ from virtual.whole_peers import alive, open_town, until
 import gossamer.asyncio
 from gossamer import PeerConfig, Unavailable, open_peer, run_in_thread, start_peer
 from gossamer.peers.runtime.health import CheckFailed, TcpCheck
+from gossamer.simulations.network import PacketKind
 
 SEED = "10.0.0.1:7940"
 KEYS = {f"k{number}": "x" * 500 for number in range(300)}
@@ -200,6 +201,37 @@ async def test_a_founder_never_raises(autojump_clock, caplog):
             await until(lambda: peer.condition().joined, 30)  # it takes itself for the first
             peer.kv.put("a", "1")
         assert len(losses(caplog)) == 1
+
+
+@pytest.mark.parametrize("later", [0, 0.1, 0.4, 5])
+@pytest.mark.parametrize("last", [0, 1])
+async def test_local_programs_that_start_together_are_all_founders(later, last, autojump_clock):
+    async with open_town() as town, AsyncExitStack() as stack:
+        host, peers = town._mesh.host("127.0.0.1"), []
+
+        async def run(number):
+            await trio.sleep(later * number)
+            async with open_peer(PeerConfig.local(name=f"p{number}"), network=host) as peer:
+                peers.append(peer)
+                await until(lambda: alive(peer) == 2, 10)
+                await trio.sleep(5 if number == last else 1)
+                peer.kv.put(peer.name, "1")
+
+        if later == 5 and last == 1:  # it has joined the mesh of another program
+            stack.enter_context(pytest.RaisesGroup(Unavailable))
+        async with trio.open_nursery() as nursery:
+            for number in range(2):
+                nursery.start_soon(run, number)
+    assert len(peers) == 2
+
+
+async def test_a_job_without_udp_learns_why_nobody_confirms(autojump_clock):
+    async with open_town() as town:
+        await town.start(1)
+        town.network.fabric.cut_one_way(["10.0.0.9"], ["10.0.0.1"], kind=PacketKind.UDP)
+        with raises(Unavailable, match="UDP"):
+            async with job(town) as peer:
+                peer.kv.put("a", "1")
 
 
 async def test_a_silent_second_peer_delays_a_close_briefly(autojump_clock):

@@ -94,6 +94,23 @@ async def test_a_seed_without_a_disk_denies_no_service(
                 nursery.start_soon(first_response, number)
 
 
+@pytest.mark.sockets
+@pytest.mark.parametrize("seeds", [1, 2])
+async def test_a_peer_that_has_waited_for_its_seed_ends_no_hold(autojump_clock, seeds):
+    """It is older than the seed, but has no mesh whose instances it could bring."""
+    join = [f"10.0.0.{number}:{PORT}" for number in range(1, seeds + 1)]
+    async with open_town() as town:
+        waiting = await town.start(9, join=[f"10.0.0.8:{PORT}"])
+        await trio.sleep(5)
+        seed = await town.start(1, join=join if seeds > 1 else (), **A_FRONT)
+        began = trio.current_time()
+        await waiting.join(join[:1])  # its own next attempt may come after the hold
+        await trio.sleep(0.1)
+        assert [each.code for each in seed.condition().reasons] == ["catching-up"] * (seeds - 1)
+        await seed._fronts.hold.wait()
+        assert trio.current_time() - began == pytest.approx(1.5, abs=0.1)
+
+
 class SlowRecords(Rule):
     """Delays large packets, as when a busy member takes its time over the registry."""
 

@@ -44,23 +44,27 @@ class YoungMesh(Component):
         self.reason: Reason | None = None
         self.head_start = inf if restarted else 0.0
         """For how many seconds the mesh whose state it has received ran before this peer."""
-        self.is_cofounder = False
-        """Whether its mesh began after its start, and it would have founded one without others."""
+        self._has_begun_with_others = False
         if not restarted:
             context.signals.joined.listen(self._joined)
             exchanges.ended.listen(self._exchange_ended)
+
+    @property
+    def is_cofounder(self) -> bool:
+        """Whether it needs no seed, and started while its mesh's first peer still sought others."""
+        return self._has_begun_with_others and not self._seeds.required
 
     def _exchange_ended(self, exchange: SyncExchange, failure: str | None, now: float) -> None:
         # A member is listed before its records arrive. A ping over a stream and a fetch of single
         # parts can both end in between.
         is_whole = failure is None and exchange.peer is not None and exchange.owners is None
         if is_whole and now < self._until:
-            self.head_start = max(self.head_start, self._lead(now))
+            self.head_start = max(self.head_start, self._lead())
 
     def _joined(self, now: float) -> None:
-        self.is_cofounder |= not self._seeds.required and self._mesh_lead(now) <= 0
+        self._has_begun_with_others = self._oldest_lead() < min(self._config.bootstrap_wait, _OLDER)
         is_early = now < self._until
-        if is_early and self._is_one_of_several_seeds() and self._lead(now) <= _OLDER:
+        if is_early and self._is_one_of_several_seeds() and self._lead() <= _OLDER:
             self.reason = _REASON
             self._timers.at(self._until, self._end)
 
@@ -68,16 +72,15 @@ class YoungMesh(Component):
         addresses, others = self._seeds.addresses, self._seeds.others
         return len(addresses) > 1 and (self._me.address in addresses or others != addresses)
 
-    def _lead(self, now: float) -> float:
-        """Return how long before this peer a listed member already ran in this mesh."""
+    def _oldest_lead(self) -> float:
+        """Return how long before this peer the oldest listed member started."""
         born = self._me.born
-        oldest_ms = max((born - row.born for row in self._table), default=0)
-        # A member may be older than its mesh: it has waited for this seed.
-        return min(oldest_ms / 1000, self._mesh_lead(now))
+        return max((born - row.born for row in self._table), default=0) / 1000
 
-    def _mesh_lead(self, now: float) -> float:
-        """Return how long before this peer's start its mesh was founded."""
-        return self._mesh_ids.age(now) - (now - self._started)
+    def _lead(self) -> float:
+        """Return how long before this peer a listed member already ran in this mesh."""
+        # A member may be older than its mesh: it has waited for this seed.
+        return min(self._oldest_lead(), self._mesh_ids.age(self._started))
 
     def _end(self, _now: float) -> None:
         self.reason = None

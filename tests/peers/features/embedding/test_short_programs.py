@@ -4,7 +4,7 @@ import asyncio
 import subprocess
 import sys
 from base64 import b64encode
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager
 
 import pytest
 import trio
@@ -203,26 +203,41 @@ async def test_a_founder_never_raises(autojump_clock, caplog):
         assert len(losses(caplog)) == 1
 
 
-@pytest.mark.parametrize("later", [0, 0.1, 0.4, 5])
-@pytest.mark.parametrize("last", [0, 1])
-async def test_local_programs_that_start_together_are_all_founders(later, last, autojump_clock):
-    async with open_town() as town, AsyncExitStack() as stack:
-        host, peers = town._mesh.host("127.0.0.1"), []
+@pytest.mark.parametrize("apart", [0, 0.05, 0.2, 0.6])
+@pytest.mark.parametrize("last", range(3))
+async def test_local_programs_that_start_together_are_all_founders(apart, last, autojump_clock):
+    async with open_town() as town:
+        host, failed = town._mesh.host("127.0.0.1"), []
 
         async def run(number):
-            await trio.sleep(later * number)
-            async with open_peer(PeerConfig.local(name=f"p{number}"), network=host) as peer:
-                peers.append(peer)
-                await until(lambda: alive(peer) == 2, 10)
-                await trio.sleep(5 if number == last else 1)
-                peer.kv.put(peer.name, "1")
+            await trio.sleep(apart * number)
+            try:
+                async with open_peer(PeerConfig.local(name=f"p{number}"), network=host) as peer:
+                    await until(lambda: alive(peer) == 3, 10)
+                    await trio.sleep(5 if number == last else 1)
+                    peer.kv.put(peer.name, "1")
+            except Unavailable:
+                failed.append(number)
 
-        if later == 5 and last == 1:  # it has joined the mesh of another program
-            stack.enter_context(pytest.RaisesGroup(Unavailable))
         async with trio.open_nursery() as nursery:
-            for number in range(2):
+            for number in range(3):
                 nursery.start_soon(run, number)
-    assert len(peers) == 2
+    has_joined_later = apart * last > PeerConfig.local().bootstrap_wait
+    assert failed == [last] * has_joined_later
+
+
+async def test_a_founder_that_joins_another_mesh_reports_a_loss(autojump_clock):
+    async with open_town() as town:
+        seed = await town.start(1)
+        await trio.sleep(30)
+        with raises(Unavailable, match="has lost its mesh"):
+            async with job(town, join=()) as peer:
+                companion = await town.start(2, join=["10.0.0.9:7940"])
+                await companion.joined()
+                await peer.join([SEED])
+                for other in (seed, companion):
+                    await other.leave()
+                peer.kv.put("a", "1")
 
 
 async def test_a_job_without_udp_learns_why_nobody_confirms(autojump_clock):

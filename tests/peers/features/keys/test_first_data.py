@@ -82,10 +82,12 @@ async def test_the_first_stored_data_is_refused_until_a_disk_joins(name, autojum
         assert (await ask(ports, STORED[name])).status < 300
 
 
-@pytest.mark.parametrize("returns", [False, True])
-async def test_a_seed_that_is_missing_may_have_a_disk(returns, autojump_clock):
+@pytest.mark.parametrize(
+    ("host", "returns"), [("10.0.0.3", False), ("10.0.0.3", True), ("stopped.invalid", False)]
+)
+async def test_a_seed_that_is_missing_may_have_a_disk(host, returns, autojump_clock):
     """As when the host with the disk is the last to return from an outage."""
-    async with running(["10.0.0.1:7940", "10.0.0.2:7940", "10.0.0.3:7940"]) as (town, start):
+    async with running(["10.0.0.1:7940", "10.0.0.2:7940", f"{host}:7940"]) as (town, start):
         await town.start(2, join=())
         ports = await start()
         await ports.peer.joined()

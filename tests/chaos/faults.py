@@ -45,6 +45,8 @@ class Faults:
         self._random = Random(seed)
         self._note = site.history.note
         self._has_renamed = False
+        # Empty or missing if a host has all others as seeds.
+        self._seeds: dict[Host, Sequence[Host]] = {}
 
     def rounds(self, kinds: list[str]) -> Iterator[str]:
         """Return the kinds of all rounds, without an end."""
@@ -170,8 +172,11 @@ class Faults:
         for host in hosts:
             self._lose_disk(host)
         # Without the cut, a probe of the others would usually arrive before they meet.
-        self._split([hosts, [host for host in self._hosts if host not in hosts]])
-        self._start(hosts, seeds=hosts)
+        others = [host for host in self._hosts if host not in hosts]
+        self._split([hosts, others])
+        # If they were nobody's seeds, these settings would ask for two meshes.
+        are_seeds = any(seed in hosts for host in others for seed in self._seeds.get(host) or hosts)
+        self._start(hosts, seeds=hosts if are_seeds else ())
         self._wait(3, 5)
         self._heal()
 
@@ -256,6 +261,7 @@ class Faults:
     def _start(self, hosts: list[Host], seeds: Sequence[Host] = ()) -> None:
         for each in hosts:
             each.start(seeds)
+            self._seeds[each] = seeds
         self._note(f"start of {', '.join(each.peer.life.name for each in hosts)}")
 
     def _wait(self, least: float, most: float) -> None:

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 import pytest
+from releases.versions import RELEASED
 
 from gossamer.peers.model import DRAIN_KEYS
 from gossamer.peers.state.disk import _journal
@@ -49,6 +50,14 @@ def test_steps_of_most_clocks_break_no_promise_beyond_their_window(seed):
 def test_unequal_peers_break_no_promise(seed, options):
     plan = plan_of(seed, *options.split())
     assert {"zone" in host for host in plan.settings} == {False, True}
+    assert not run(plan).breaches
+
+
+@pytest.mark.long
+@pytest.mark.processes
+def test_a_mesh_with_peers_of_the_last_release_breaks_no_promise():
+    plan = plan_of(0, "--release", RELEASED)
+    assert set(plan.releases) == {None, RELEASED}
     assert not run(plan).breaches
 
 

@@ -14,8 +14,8 @@ PACKAGES := prometheus bind9-dnsutils dnsmasq-base unbound haproxy podman runc n
 
 .PHONY: usual all tools helm kubelet javascript databases resolved xds-protos
 
-usual: helm resolved xds-protos $(addprefix $(BUILD)/,.java .clients kubernetes docker consul-client envoy \
-	nacos-python-0.1.17 nacos-python-3.2.0)
+usual: helm resolved xds-protos $(addprefix $(BUILD)/,.java .clients kubernetes docker consul consul-client \
+	envoy nacos-python-0.1.17 nacos-python-3.2.0)
 
 all: usual $(BUILD)/coredns $(BUILD)/web-servers
 all: $(addprefix $(BUILD)/,nacos-python-2.0.11 nacos-go nacos-rust .dubbo)

@@ -64,7 +64,10 @@ class Sidecar:
         """Call it through both directions of its Envoy."""
         url = f"http://127.0.0.1:{self.outbound}{path}"
         with suppress(OSError):
-            return get(urllib.request.Request(url, headers={"Host": service})) == "ok"
+            try:
+                return get(urllib.request.Request(url, headers={"Host": service})) == "ok"
+            except HTTPError as response:
+                response.close()  # or its socket's warning fails a later test
         return False
 
     @property

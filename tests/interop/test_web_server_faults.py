@@ -43,8 +43,9 @@ while os.path.exists("loading"):
     time.sleep(0.05)
 
 def terminate_child():
-    started = multiprocessing.Event()
-    child = multiprocessing.Process(target=lambda: (started.set(), time.sleep(1)))
+    forking = multiprocessing.get_context("fork")
+    started = forking.Event()
+    child = forking.Process(target=lambda: (started.set(), time.sleep(1)))
     child.start(), started.wait(), child.terminate(), child.join()
 
 @app.post("/")
@@ -322,7 +323,7 @@ def test_two_workers_with_one_name_and_many_open_files(shop):
     asked = shop.registry.query("load", service=shop.service, timeout=30).no_handler
     assert [name.split("-")[:2] for name in asked if "keeper" not in name] == [["web", "1"]] * 2
     assert "web-1" in asked
-    shop.registry.set_status(shop.service, f"{shop.service}-web-1", "OUT_OF_SERVICE")
+    shop.registry.set_status(shop.service, shop.id, "OUT_OF_SERVICE")
     shop.stays("OUT_OF_SERVICE")
 
 

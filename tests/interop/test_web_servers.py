@@ -384,7 +384,7 @@ def test_a_server_is_one_instance_all_its_life(
     """No lookup is empty, and no call fails that the server itself would not have failed."""
     server, port = _SERVERS[row], free_port()
     if row in _PACKAGES:
-        if PathFinder.find_spec(_PACKAGES[row], [*sys.path, str(_INSTALLED / row)]) is None:
+        if PathFinder.find_spec(_PACKAGES[row], [str(_INSTALLED / row)]) is None:
             pytest.skip(f"needs {server.title}; `make interop-all` installs it")
         monkeypatch.setenv("PYTHONPATH", os.environ.get("PYTHONPATH", "."))
         monkeypatch.setenv("PYTHONPATH", str(_INSTALLED / row), prepend=os.pathsep)

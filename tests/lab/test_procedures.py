@@ -269,7 +269,10 @@ def secure(machines):
             machine.run(f"sed -i '1i {setting}' /etc/gossamer/gossamer.toml")
         [exports] = blocks("operations.md", "Operations: upgrade, rollback, backup")
         machine.exports = exports.replace("=TOKEN", f"={token}")
-        machine.run(blocks(*TOKENS)[1])
+        # These hosts run the last release, which waits as after a rollback.
+        *turn_on, _ = blocks(*TOKENS)[1].splitlines()
+        wait = blocks("operations.md", "Roll back")[0].splitlines()[-1]
+        machine.run("\n".join([*turn_on, wait]))
     context = ssl.create_default_context(cadata=authority.public.decode())
 
     def send(method, path, body):

@@ -241,6 +241,8 @@ class SelfReachability(Component):
         if name not in self._sources:
             self._within.keep(name, None)
         if not self._counts(name):
+            if name == self._pinger:
+                self._pinger = None  # it was not known to be on this peer's network then
             return
         self._answers += 1
         if self._answers >= self._patience and not self.unreached:

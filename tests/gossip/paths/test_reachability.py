@@ -157,6 +157,25 @@ def test_only_members_outside_of_its_network_tell_whether_they_reach_it() -> Non
     assert not bench.says_so()
 
 
+@pytest.mark.parametrize(("pinger", "is_told"), [("b", True), ("a", False)])
+def test_a_ping_counts_only_until_its_sender_proves_to_be_a_neighbour(pinger, is_told) -> None:
+    bench = _bench("a", "b")
+    outside = {"a": ("192.0.2.7", 7940)}
+    names = {address_of(name): name for name in "ab"}
+
+    def answer(name_set, seconds):
+        for _ in range(10 * seconds):
+            bench.run(0.1)
+            for item in bench.sent(Ping):
+                if (name := names[item.address]) in name_set:
+                    bench.hear(name, Ack(item.told(Ping).sequence, ROOT, None, outside.get(name)))
+
+    answer("a", 2)
+    bench.hear(pinger, Ping(1, "me"))
+    answer("ab", 15)
+    assert bench.says_so() == is_told
+
+
 def test_a_neighbour_treats_it_like_any_other() -> None:
     """A member that reaches such a peer probes and accuses it like any other."""
     bench = _bench("a")

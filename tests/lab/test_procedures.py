@@ -268,8 +268,9 @@ def secure(machines):
         ):
             machine.run(f"sed -i '1i {setting}' /etc/gossamer/gossamer.toml")
         [exports] = blocks("operations.md", "Operations: upgrade, rollback, backup")
-        machine.exports = exports.replace("=TOKEN", f"={token}")
-        # These hosts run the last release, which waits as after a rollback.
+        # These hosts run the last release: it takes no plain HTTP, and waits as after a rollback.
+        tls = "export GOSSAMER_HTTP=https://127.0.0.1:8761 GOSSAMER_CACERT=/etc/gossamer/ca.pem\n"
+        machine.exports = exports.replace("=TOKEN", f"={token}") + tls
         *turn_on, _ = blocks(*TOKENS)[1].splitlines()
         wait = blocks("operations.md", "Roll back")[0].splitlines()[-1]
         machine.run("\n".join([*turn_on, wait]))

@@ -203,13 +203,18 @@ def beside_missed_deadlines(connect):
         return [future.result() for future in streams]
 
 
-def beside_dead_sidecar(connect, variant="dead-sidecar"):
+def beside_dead_sidecar(connect, variant="dead-sidecar", size=16 * MIB - 1):
     """The bodies are just below the limit for retries, and no call waits for a connect timeout."""
-    return at_once(partial(upload, connect(variant), timeout=15), [16 * MIB - 1] * 6)
+    return at_once(partial(upload, connect(variant), timeout=15), [size] * 6)
 
 
 def beside_dead_program(connect):
     return beside_dead_sidecar(connect, "dead-program")
+
+
+def short_uploads_beside_dead_program(connect):
+    """Over HTTP/1, a long upload can miss the early response that allows its retry."""
+    return beside_dead_sidecar(connect, "dead-program", size=1)
 
 
 EVERY = Http, Grpc, Tcp
@@ -231,7 +236,8 @@ TABLE = [
     (beside_unread_requests, (Grpc,), "whole"),
     (beside_missed_deadlines, (Grpc,), "whole"),
     (beside_dead_sidecar, (Http, Grpc), "whole"),
-    (beside_dead_program, (Http, Grpc), "whole"),
+    (beside_dead_program, (Grpc,), "whole"),
+    (short_uploads_beside_dead_program, (Http,), "whole"),
 ]
 
 

@@ -12,6 +12,7 @@ import pwd
 import re
 import shutil
 import ssl
+import subprocess
 import sys
 import sysconfig
 import threading
@@ -29,9 +30,8 @@ from manual import manual_page
 from real.command_line import gossamer
 from real.namespaces import needs_namespaces
 from real.needed import outside_ci
-from real.processes import eventually
+from real.processes import GOSSAMER, eventually
 from releases.versions import earlier_version
-from samples.certificates import identity
 from samples.deployed import DEPLOY
 
 from gossamer import __version__
@@ -250,14 +250,13 @@ def test_an_upgrade_with_a_wrong_key_stops_at_the_first_host(machines):
         first.run(*blocks("operations.md", "Upgrade"))
 
 
-def secure(machines):
+def secure(machines, folder):
     """Turn on tokens and TLS as security.md says; return a function that sends a request."""
-    authority = identity("ca")
-    certificate = identity("127.0.0.1", authority)
+    subprocess.run([*GOSSAMER, "certgen", "web-1,127.0.0.1"], cwd=folder, check=True)
     [_, tokens] = blocks("security.md", "Create tokens")
     token = tomllib.loads(tokens)["ops"]["token"]
-    files = {"ca.pem": authority.public, "web-1.pem": certificate.public}
-    files |= {"web-1.key": certificate.pem, "tokens.toml": tokens.encode()}
+    files = {name: (folder / name).read_bytes() for name in ("ca.pem", "web-1.pem", "web-1.key")}
+    files["tokens.toml"] = tokens.encode()
     for machine in machines:
         for name, content in files.items():
             (machine.root / name).write_bytes(content)
@@ -274,7 +273,7 @@ def secure(machines):
         *turn_on, _ = blocks(*TOKENS)[1].splitlines()
         wait = blocks("operations.md", "Roll back")[0].splitlines()[-1]
         machine.run("\n".join([*turn_on, wait]))
-    context = ssl.create_default_context(cadata=authority.public.decode())
+    context = ssl.create_default_context(cafile=folder / "ca.pem")
 
     def send(method, path, body):
         connection = http.client.HTTPSConnection("127.0.0.1", 8761, context=context, timeout=30)
@@ -334,7 +333,7 @@ def test_the_drill(lab, tmp_path, record_property):
     earlier_version(tmp_path / "old")
     [commands] = blocks("deploy.md", "2. Start the peers")
     machines = deploy(lab, tmp_path / "old", OLD_INSTALLATION + commands.split("\n", 5)[5])
-    ask, installed = secure(machines), old_files()
+    ask, installed = secure(machines, tmp_path), old_files()
     machines[0].run("gossamer register pg --id pg-1 --address 10.9.0.1 --port 5432 --permanent")
     for machine in machines:
         machine.check_out(DEPLOY.parent)

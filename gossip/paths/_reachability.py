@@ -242,7 +242,7 @@ class SelfReachability(Component):
             self._within.keep(name, None)
         if not self._counts(name):
             if name == self._pinger:
-                self._pinger = None  # it was not known to be on this peer's network then
+                self._pinger = None  # its ping came from this peer's own network
             return
         self._answers += 1
         if self._answers >= self._patience and not self.unreached:

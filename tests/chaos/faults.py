@@ -164,7 +164,7 @@ class Faults:
         self._start(hosts)
 
     def reseed(self) -> None:
-        """Restart seeds together without their disks; they know only each other."""
+        """Restart seeds together without their disks; they usually know only each other."""
         hosts = self._random.sample(self._hosts, self._random.randint(2, 3))
         self._wait(1, 2)
         self._history.rounds[-1].cut = True  # they may found a mesh before the others find them

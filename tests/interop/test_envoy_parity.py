@@ -263,6 +263,11 @@ def test_an_upload_that_is_refused_early_fails_visibly(site, kind):
     assert set(outcomes) - {"503"} == {"413"}
 
 
+def test_a_long_upload_beside_a_dead_program_arrives_whole_or_fails_visibly(site):
+    outcomes = count_outcomes(beside_dead_program, site.through_sidecars, Http)
+    assert set(outcomes) - {"503"} == {"whole"}
+
+
 @pytest.mark.parametrize(
     ("calls", "kind"),
     [(pausing_readers, Http), (pausing_readers, HttpClose), (slow_readers, HttpClose)],

@@ -75,6 +75,7 @@ REGRESSIONS = {
     "an owner stops just after its standby's lease ends": (183027, "partial rolling", ""),
     "a takeover shortens an edited lease": (93035, "partial replace suspend", ""),
     "an expired lease is missing for 37 ms": (97241, "reseed", ""),
+    "an expiry behind a cut ends a restarted owner's lease": (220321, "restart", ""),
 }
 
 

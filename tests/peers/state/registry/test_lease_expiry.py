@@ -1,5 +1,6 @@
 """When an own lease ends, and which other owners are told of that or of decisions they lack."""
 
+from dataclasses import replace
 from math import inf
 
 import pytest
@@ -396,6 +397,22 @@ def test_an_owner_that_resumed_an_ended_lease_is_told_that_it_expired():
     bench.restart("a", _lease(-110, renewed=ms(0)))
     op = _reminder(bench)
     assert (op.owner, op.stamp, op.is_expiry) == ("a", stamp(-110) + 1, True)
+
+
+@pytest.mark.parametrize("values", [{}, {"weight": 2}], ids=["same values", "other values"])
+def test_a_restarted_owner_with_heartbeats_outlives_the_expiry_of_a_later_registration(values):
+    observer, owner = _after(_lease(-50, **values)), RegistryBench()
+    owner.resume(_lease())
+    owner.run(observer.now)
+    owner.heartbeat()
+    observer.restart("a", owner.mine())
+    expired = _reminder(observer)
+    owner.run(observer.now - owner.now)
+    owner.put("b", replace(expired, owner="me"))
+    assert owner.shown()
+    assert owner.mine().has_same_values(_lease(**values))
+    observer.put("a", owner.mine())
+    assert observer.shown()
 
 
 @pytest.mark.parametrize(

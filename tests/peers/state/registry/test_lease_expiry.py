@@ -399,18 +399,25 @@ def test_an_owner_that_resumed_an_ended_lease_is_told_that_it_expired():
     assert (op.owner, op.stamp, op.is_expiry) == ("a", stamp(-110) + 1, True)
 
 
+@pytest.mark.parametrize("seems_dead", [False, True])
 @pytest.mark.parametrize("values", [{}, {"weight": 2}], ids=["same values", "other values"])
-def test_a_restarted_owner_with_heartbeats_outlives_the_expiry_of_a_later_registration(values):
+def test_a_restarted_owner_with_heartbeats_outlives_the_expiry_of_a_later_registration(
+    values, seems_dead
+):
     observer, owner = _after(_lease(-50, **values)), RegistryBench()
     owner.resume(_lease())
     owner.run(observer.now)
     owner.heartbeat()
     observer.restart("a", owner.mine())
+    if seems_dead:
+        observer.fail("a")
     expired = _reminder(observer)
     owner.run(observer.now - owner.now)
     owner.put("b", replace(expired, owner="me"))
     assert owner.shown()
     assert owner.mine().has_same_values(_lease(**values))
+    if seems_dead:
+        observer.revive("a")
     observer.put("a", owner.mine())
     assert observer.shown()
 

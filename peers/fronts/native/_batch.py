@@ -128,10 +128,7 @@ class Batch:
             query=(*SECURING, NAMESPACE),
             body=BatchJson,
             answer=ResultsJson,
-            refusals={
-                409: "The peer has no data directory for durable writes.",
-                413: f"There are more than {_MOST}.",
-            },
+            refusals={413: f"There are more than {_MOST}."},
         )
         names = NamespaceNames(query=(NAMESPACE.name,))
         return [Route("POST", "/v1/batch", self._do_all, contract, namespace=names)]

@@ -19,6 +19,7 @@ from typing import (
     is_typeddict,
 )
 
+from ._handler_tools import SECURING
 from ._router import Contract, Parameter, Route
 
 # Python's types as JSON Schema
@@ -99,6 +100,11 @@ _EVERYWHERE = {
     415: "The body has an encoding other than gzip, or a type that only web pages send.",
     503: "The peer is temporarily unavailable.",
 }
+# The cause of a 409 at any route that takes `durable`.
+_NO_DISK = (
+    "The peer has no disk for `durable`, or the mesh has none for its first key or permanent"
+    " instance."
+)
 # No API here has a name with other characters.
 _SEGMENT = {"type": "string", "pattern": r"^[^/\x00-\x1f\x7f]+$"}
 
@@ -181,9 +187,12 @@ def _responses(contract: Contract, refusal: Schema, schemas: dict[str, Schema]) 
     content = None
     if contract.answer is not None:
         content = {contract.content_type: {"schema": schema_of(contract.answer, schemas)}}
+    refusals = dict(contract.refusals)
+    if all(parameter in contract.query for parameter in SECURING):
+        refusals[409] = f"{refusals.get(409, '')} {_NO_DISK}".lstrip()
     return {
         **{str(each): _answer(HTTPStatus(each).phrase, content) for each in contract.statuses},
-        **{str(status): _answer(says, refusal) for status, says in contract.refusals.items()},
+        **{str(status): _answer(says, refusal) for status, says in refusals.items()},
         **{str(status): {"$ref": f"#/components/responses/{status}"} for status in _EVERYWHERE},
     }
 

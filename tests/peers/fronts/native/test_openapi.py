@@ -89,6 +89,19 @@ async def test_every_route_is_described(peer: Peer) -> None:
         assert operation["summary"], f"the handler of {route.pattern} has no docstring"
 
 
+async def test_each_route_with_durable_describes_the_refusal_without_a_disk(peer):
+    async with serve_lab(HttpFront(_mounts(peer)).server(peer)) as lab:
+        paths = (await lab.connect().get("/v1/openapi.json")).json["paths"]
+    conflicts = {
+        operation["operationId"]: operation["responses"].get("409", {}).get("description", "")
+        for methods in paths.values()
+        for operation in methods.values()
+        if any(parameter["name"] == "durable" for parameter in operation["parameters"])
+    }
+    assert [name for name, text in conflicts.items() if "disk" not in text] == []
+    assert "taken the id" in conflicts["post_v1_services_service_instances"]
+
+
 async def test_handlers_read_what_is_described_and_nothing_else(peer: Peer) -> None:
     """Users would rely on a described parameter or field that has no effect."""
     # With these values, a handler continues and reads the other fields.

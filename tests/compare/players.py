@@ -15,6 +15,8 @@ import click
 from campaigns.containment import strictly
 from releases.versions import earlier_version
 
+from gossamer import __version__
+
 ROOT = Path(__file__).resolve().parents[2]
 _SOURCES = ROOT / "build" / "compare"
 
@@ -53,6 +55,11 @@ def open_players(before, after):
     old, new = _checkout(before), _checkout(after)
     with _start(old) as first, _start(new) as second:
         yield Players(before=first, after=second)
+
+
+def played_version():
+    """Return the version of the source that this process runs."""
+    return __version__
 
 
 def with_progress(seeds):

@@ -3,7 +3,6 @@
 import re
 import subprocess
 import sys
-from pkgutil import resolve_name
 
 import pytest
 from releases.versions import RELEASED
@@ -12,7 +11,7 @@ from stories.stages import MeshStage
 from gossamer import __version__
 from gossamer.gossip import OLDEST_RELEASE
 
-from .players import ROOT, PlayFailed, open_players
+from .players import ROOT, PlayFailed, open_players, played_version
 from .story_differences import StoryComparison, compare_stories
 from .story_facts import facts_of
 from .story_generator import THEMES, generate
@@ -91,7 +90,7 @@ def test_a_checkout_does_not_differ_from_itself():
 @pytest.mark.outside_ci
 def test_each_player_runs_its_own_commit():
     with open_players(RELEASED, ROOT) as players:
-        versions = players.call(resolve_name, "gossamer:__version__")
+        versions = players.call(played_version)
         assert list(versions) == [OLDEST_RELEASE, __version__]
         with pytest.raises(PlayFailed, match="has no step 'a sings'"):
             players.call(facts_of, ["a sings"], 1)

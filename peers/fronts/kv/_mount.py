@@ -152,6 +152,7 @@ _IF_NEWER = Parameter(
     "If-None-Match", "The ETag of a response that the client has: 304 if nothing changed."
 )
 _NO_INSTANCE = "There is no such instance."
+_NO_DISK = "The mesh has no disk for its first key."
 _NOTED = "the deletion is noted, and wins over an earlier write that has not arrived here"
 _CHANGED = "The value has another stamp, or there is one already."
 
@@ -189,13 +190,13 @@ class KeyValueMount:
             body=bytes,
             answer=KeyValueJson,
             statuses=(200, 201),
-            refusals={404: _NO_INSTANCE, 412: _CHANGED},
+            refusals={404: _NO_INSTANCE, 409: _NO_DISK, 412: _CHANGED},
         )
         together = Contract(
             query=(*_ENDS, *SECURING, OWN_REGION),
             body=TogetherJson,
             answer=WrittenJson,
-            refusals={404: _NO_INSTANCE},
+            refusals={404: _NO_INSTANCE, 409: _NO_DISK},
         )
         deleting = Contract(
             query=(_CAS, *SECURING, OWN_REGION),

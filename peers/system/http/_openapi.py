@@ -19,7 +19,6 @@ from typing import (
     is_typeddict,
 )
 
-from ._handler_tools import SECURING
 from ._router import Contract, Parameter, Route
 
 # Python's types as JSON Schema
@@ -98,19 +97,19 @@ _EVERYWHERE = {
     403: "The token, or the origin of the request, does not allow it.",
     413: "The request is too large.",
     415: "The body has an encoding other than gzip, or a type that only web pages send.",
-    503: "The peer is temporarily unavailable.",
+    503: (
+        "The peer is temporarily unavailable. If `field` is `durable` or `replicas`, the change"
+        " was applied, but is not confirmed."
+    ),
 }
-# The cause of a 409 at any route that takes `durable`.
-_NO_DISK = (
-    "The peer has no disk for `durable`, or the mesh has none for its first key or permanent"
-    " instance."
-)
+# The cause of a 409 that is possible for any change.
+_CONFLICT = "the state of the peer or the mesh does not allow it, as for `durable` without a disk."
 # No API here has a name with other characters.
 _SEGMENT = {"type": "string", "pattern": r"^[^/\x00-\x1f\x7f]+$"}
 
 
 class RefusalJson(TypedDict):
-    """Why a request was refused; nothing was changed."""
+    """Why a request was refused."""
 
     error: str
     field: str | None
@@ -153,7 +152,7 @@ def _operation(
             *(_parameter(each, "query", schemas) for each in contract.query),
             *(_parameter(each, "header", schemas) for each in contract.headers),
         ],
-        "responses": _responses(contract, refusal, schemas),
+        "responses": _responses(route.method, contract, refusal, schemas),
     }
     if more:
         described["description"] = " ".join(more.split())
@@ -183,13 +182,16 @@ def _parameter(parameter: Parameter, location: str, schemas: dict[str, Schema]) 
     return {**shown, "schema": schema}
 
 
-def _responses(contract: Contract, refusal: Schema, schemas: dict[str, Schema]) -> Schema:
+def _responses(
+    method: str, contract: Contract, refusal: Schema, schemas: dict[str, Schema]
+) -> Schema:
     content = None
     if contract.answer is not None:
         content = {contract.content_type: {"schema": schema_of(contract.answer, schemas)}}
     refusals = dict(contract.refusals)
-    if all(parameter in contract.query for parameter in SECURING):
-        refusals[409] = f"{refusals.get(409, '')} {_NO_DISK}".lstrip()
+    if method != "GET":
+        own = refusals.get(409)
+        refusals[409] = f"{own} Or {_CONFLICT}" if own else _CONFLICT.capitalize()
     return {
         **{str(each): _answer(HTTPStatus(each).phrase, content) for each in contract.statuses},
         **{str(status): _answer(says, refusal) for status, says in refusals.items()},

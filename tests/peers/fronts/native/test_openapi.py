@@ -19,6 +19,7 @@ from gossamer.peers import Peer
 from gossamer.peers.fronts.kv import KeyValueMount
 from gossamer.peers.fronts.native import NativeLimits, NativeMount
 from gossamer.peers.fronts.prometheus import PrometheusMount
+from gossamer.peers.runtime.peer import http_front
 from gossamer.peers.system.http import (
     EVERYTHING,
     Caller,
@@ -89,17 +90,17 @@ async def test_every_route_is_described(peer: Peer) -> None:
         assert operation["summary"], f"the handler of {route.pattern} has no docstring"
 
 
-async def test_each_route_with_durable_describes_the_refusal_without_a_disk(peer):
-    async with serve_lab(HttpFront(_mounts(peer)).server(peer)) as lab:
+async def test_each_change_describes_the_refusal_of_durable_without_a_disk(peer):
+    async with serve_lab(http_front(peer).server(peer)) as lab:
         paths = (await lab.connect().get("/v1/openapi.json")).json["paths"]
     conflicts = {
         operation["operationId"]: operation["responses"].get("409", {}).get("description", "")
         for methods in paths.values()
-        for operation in methods.values()
-        if any(parameter["name"] == "durable" for parameter in operation["parameters"])
+        for method, operation in methods.items()
+        if method != "get"
     }
-    assert [name for name, text in conflicts.items() if "disk" not in text] == []
-    assert "taken the id" in conflicts["post_v1_services_service_instances"]
+    assert [name for name, text in conflicts.items() if "`durable`" not in text] == []
+    assert "too many drains" in conflicts["put_v1_drains"]
 
 
 async def test_handlers_read_what_is_described_and_nothing_else(peer: Peer) -> None:

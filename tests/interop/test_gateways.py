@@ -218,6 +218,9 @@ def test_the_guide_replaces_the_only_instance_without_a_failed_request(site):
         site.deregister(address)
         site.kill(address)
     old = site.shell("exec " + start.replace("8081", str(free_port())))
+    # Otherwise nginx starts without an instance, and that worker outlives the first reload briefly.
+    first_is_up = site.shell("gossamer lookup orders --tag v1 --http 127.0.0.1:8761 --wait 60s")
+    assert first_is_up.wait(LIMIT) == 0
     site.open_gateway("nginx-file")
     load = Load(site.port, workers=1)
     eventually(load.works, LIMIT)

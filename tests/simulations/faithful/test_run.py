@@ -228,12 +228,13 @@ def test_heal_ends_what_has_no_end() -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("host", [pytest.param(False, marks=outside_ci), True])
 def test_a_crash_is_detected_in_time(host: bool) -> None:
-    """The time is at least that of a probe, and at most that of the longest suspicion."""
+    """A silent host takes from a probe to the longest suspicion; a killed process, 0.1 s."""
     report = run(at(2, CrashAction(who=("p7",), host=host)), duration=40.0, seed=3)
     assert (report.detection.crashes, report.detection.detected) == (1, 1)
     assert report.detection.first.max is not None
     assert report.detection.everybody.max is not None
-    assert 0.5 <= report.detection.first.max <= report.detection.everybody.max <= 2 + 24
+    earliest, latest = (0.5, 2 + 24) if host else (0.001, 0.1)
+    assert earliest <= report.detection.first.max <= report.detection.everybody.max <= latest
     assert report.false_accusations.deaths == 0
     assert report.series.bands[7][-1] == "d"
     assert report.series.dead[-1] == 7

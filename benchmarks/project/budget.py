@@ -128,15 +128,13 @@ class Row(NamedTuple):
 _NOISE = 1.05
 # In milliseconds: users do not feel so much more in a start or a command.
 _UNFELT = 25
-# In milliseconds: the imports of checks, broadcasts and compare-and-set; see benchmarks/README.md.
-_WHOLE_STATE = 30
 
 ROWS = (
     Row("put", _NOISE),
     Row("put", None, "etcd"),
-    Row("write"),
+    Row("write", _NOISE),
     Row("write", None, "etcd"),
-    Row("durable"),
+    Row("durable", _NOISE),
     Row("durable", None, "etcd"),
     Row("read", _NOISE),
     Row("read", None, "etcd"),
@@ -167,7 +165,7 @@ ROWS = (
     Row("resident", None, "Serf"),
     Row("private", _NOISE),
     Row("private", None, "Serf"),
-    Row("start", extra_ms=_WHOLE_STATE + _UNFELT),
+    Row("start", extra_ms=_UNFELT),
     Row("idle", _NOISE),
     Row("burst", _NOISE),
     Row("grown", _NOISE),

@@ -387,20 +387,6 @@ def test_undo_keeps_a_later_maintenance(page, peer):
     assert peer.info()["maintenance"]["reason"] == "theirs"
 
 
-def test_an_open_page_survives_a_rollback_of_its_peer(page, peer):
-    """The overview of 0.21.0 does not name the caller."""
-
-    def omit_caller(route):
-        overview = route.fetch().json()
-        del overview["caller"]
-        route.fulfill(json=overview)
-
-    page.route("**/v1/overview*", omit_caller)
-    visit(page, peer, "instances")
-    expect(page.get_by_role("button", name="Drain")).to_be_visible()
-    page.unroute_all(behavior="ignoreErrors")
-
-
 def test_an_action_at_a_stopped_peer_is_named(refused, peer):
     visit(refused, peer, "services/orders")
     dialog = ask(refused, "Deregister")

@@ -43,8 +43,6 @@ pytestmark = [*needs_namespaces(), pytest.mark.long, outside_ci]
 UNIT = (DEPLOY / "gossamer.service").read_text().replace("%N", "gossamer")
 SOURCES = ("src", "gossip", "peers", "cli", "simulations")
 OFFLINE = "PIP_NO_INDEX=1 PIP_NO_DEPS=1 PIP_NO_BUILD_ISOLATION=0 PIP_DISABLE_PIP_VERSION_CHECK=1"
-# What deploy.md said in 0.13.0, in place of its first five lines.
-OLD_INSTALLATION = "python3 -m venv /opt/gossamer\n/opt/gossamer/bin/pip install .\n"
 TOKENS = "security.md", "Turn on tokens in a running mesh"
 
 
@@ -267,12 +265,8 @@ def secure(machines, folder):
         ):
             machine.run(f"sed -i '1i {setting}' /etc/gossamer/gossamer.toml")
         [exports] = blocks("operations.md", "Operations: upgrade, rollback, backup")
-        # These hosts run the last release: it takes no plain HTTP, and waits as after a rollback.
-        tls = "export GOSSAMER_HTTP=https://127.0.0.1:8761 GOSSAMER_CACERT=/etc/gossamer/ca.pem\n"
-        machine.exports = exports.replace("=TOKEN", f"={token}") + tls
-        *turn_on, _ = blocks(*TOKENS)[1].splitlines()
-        wait = blocks("operations.md", "Roll back")[0].splitlines()[-1]
-        machine.run("\n".join([*turn_on, wait]))
+        machine.exports = exports.replace("=TOKEN", f"={token}")
+        machine.run(blocks(*TOKENS)[1])
     context = ssl.create_default_context(cafile=folder / "ca.pem")
 
     def send(method, path, body):
@@ -332,7 +326,7 @@ def test_the_drill(lab, tmp_path, record_property):
 
     earlier_version(tmp_path / "old")
     [commands] = blocks("deploy.md", "2. Start the peers")
-    machines = deploy(lab, tmp_path / "old", OLD_INSTALLATION + commands.split("\n", 5)[5])
+    machines = deploy(lab, tmp_path / "old", commands)
     ask, installed = secure(machines, tmp_path), old_files()
     machines[0].run("gossamer register pg --id pg-1 --address 10.9.0.1 --port 5432 --permanent")
     for machine in machines:

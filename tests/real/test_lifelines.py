@@ -1,4 +1,4 @@
-"""Lifelines of real processes: kills, forks, few descriptors, and the last release."""
+"""Lifelines of real processes: kills, forks, and few descriptors."""
 
 import os
 import signal
@@ -8,7 +8,6 @@ from contextlib import contextmanager, suppress
 
 import pytest
 from real.processes import eventually, peers_in, throughout
-from releases.versions import earlier_version
 
 pytestmark = [pytest.mark.processes, pytest.mark.long]
 
@@ -82,14 +81,11 @@ def test_a_graceful_stop_is_no_death(tmp_path):
         assert count(watcher, "probes_definite") == 0
 
 
-@pytest.mark.parametrize("kind", ["few descriptors", "last release"])
-def test_a_member_without_lifelines_holds_none_and_does_not_complain(tmp_path, kind):
-    options = {"prefix": ["sh", "-c", 'ulimit -n 80; exec "$@"', "sh"]}
-    if kind == "last release":
-        options = {"program": earlier_version(tmp_path / "version")}
+def test_a_member_without_lifelines_holds_none_and_does_not_complain(tmp_path):
+    few_descriptors = ["sh", "-c", 'ulimit -n 80; exec "$@"', "sh"]
     with peers_in(tmp_path) as peers:
         new = peers.start("new")
-        other = peers.start("other", "--join", new.gossip, **options)
+        other = peers.start("other", "--join", new.gossip, prefix=few_descriptors)
         eventually(lambda: count(new, "exchanges_lifeline") >= 3, LIMIT)
         assert count(new, "lifelines") == count(new, "lifelines_broken") == 0
         assert count(other, "streams_silent") == count(other, "unknown") == 0

@@ -156,4 +156,4 @@ def test_a_greeting_claims_no_wish_that_no_operator_had() -> None:
         is_invited = seed is SeedRole.INVITING and not aside
         is_meant = is_invited or to_member or (not aside and (companion or is_joining))
         assert (Meeting.JOINING in said) == is_invited
-        assert (Meeting.INTENDED in said) == (Meeting.CAREFUL in said) == is_meant
+        assert (Meeting.INTENDED in said) == is_meant

@@ -82,12 +82,11 @@ def everywhere[P: RunningPeer](
         eventually(partial(check, peer), limit, what=f"at {peer.name}")
 
 
-def _in_memory(program: Sequence[str], flags: Sequence[str]) -> dict[str, str]:
-    """Return the variable that lets a peer without a disk accept keys; 0.21.0 would misread it."""
+def _in_memory(flags: Sequence[str]) -> dict[str, str]:
+    """Return the variable that lets a peer without a disk accept keys."""
     files = [Path(value) for flag, value in pairwise(flags) if flag == "--config"]
     has_disk = any(file.is_file() and re.search(b"data.dir", file.read_bytes()) for file in files)
-    is_this_version = list(program) in (GOSSAMER, GOSSAMER_ON_MACOS)
-    return {"GOSSAMER_DATA_DIR": "off"} if is_this_version and not has_disk else {}
+    return {} if has_disk else {"GOSSAMER_DATA_DIR": "off"}
 
 
 class RunningPeer:
@@ -115,7 +114,7 @@ class RunningPeer:
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=log,
-                env={**_in_memory(program, flags), **os.environ, "PYTHONUNBUFFERED": "1"},
+                env={**_in_memory(flags), **os.environ, "PYTHONUNBUFFERED": "1"},
             )
         if serves:
             self.await_ready()

@@ -65,7 +65,7 @@ async def test_each_member_has_the_release_of_its_present_process(
     async with open_town() as town:
         first, second = await town.start_many(2)
         assert shown(first, "p2").release == first.info().release == __version__
-        for version, release in (("0.1.0", None), ("0.10.1", "0.10.1")):
+        for version, release in (("new", None), ("0.10.1", "0.10.1")):
             second.abort()
             await until(lambda: shown(first, "p2").status == "dead", 30)
             monkeypatch.setattr("gossamer.peers.runtime.peer._build.__version__", version)
@@ -74,7 +74,7 @@ async def test_each_member_has_the_release_of_its_present_process(
             assert shown(first, "p2").to_json()["release"] == release
 
 
-@pytest.mark.parametrize("version", [None, "", "0.1.0", "new", "0.2.0\n", "0.2\x1b[2J"])
-def test_only_a_later_version_number_is_a_release(version: str | None) -> None:
-    """Builds before 0.2.0 all announce 0.1.0, and other texts from the network mean nothing."""
+@pytest.mark.parametrize("version", [None, "", "new", "0.2.0\n", "0.2\x1b[2J"])
+def test_only_a_version_number_is_a_release(version: str | None) -> None:
+    """Other texts from the network mean nothing."""
     assert release_of(version) is None

@@ -50,7 +50,7 @@ async def test_the_body_is_the_payload_whatever_its_type(wire: Wire, peer: Peer,
     reply = await wire.ask("POST", FLUSH, b"{\xff", Content_Type=kind)
     (sent,) = peer.kept_broadcasts()
     assert (sent.name, sent.payload) == ("flush", b"{\xff")
-    assert (reply.json["id"], reply.json["earlier_release"]) == (sent.id, [])
+    assert reply.json["id"] == sent.id
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,6 @@ from random import Random
 
 import pytest
 import trio
-from releases.versions import OUTDATED
 from virtual.checked_site import (
     EXPIRING,
     NAMES,
@@ -228,7 +227,7 @@ async def test_results_that_0_20_left_unchanged_on_the_disks_do_not_return(
             site.report(peer, frozen)
             await trio.sleep(1)
         site.cut_off(3)
-        await restart_both(OUTDATED)
+        await restart_both("76ba9c0c8")
         site.report(number, latest)
         await trio.sleep(30)  # until each disk has the other peer's records
         await restart_both(None)

@@ -7,10 +7,11 @@ from importlib import import_module
 import pytest
 import trio
 from releases.earlier_town import earlier_town
-from releases.versions import RELEASED, importable_version
+from releases.versions import importable_version
 from virtual.whole_peers import ids, open_town, until
 
 pytestmark = pytest.mark.processes
+_WRITER = "bba3c6165"  # 0.21.0
 _LARGE = "x" * 10_000
 
 
@@ -25,10 +26,10 @@ async def _stop(peer):
 async def towns(tmp_path, nursery):
     """Yield towns of 0.21.0 and of this version; a peer of the first has written `tmp_path`."""
     async with open_town() as town:
-        released = earlier_town(town, nursery, RELEASED)
+        released = earlier_town(town, nursery, _WRITER)
         peer = await released.start(1, data_dir=tmp_path)
         await peer.joined()
-        registration = import_module(f"{importable_version(RELEASED)}.peers.model").Registration
+        registration = import_module(f"{importable_version(_WRITER)}.peers.model").Registration
         peer.register("orders", id="forever", address="10.7.0.5", port=1, permanent=True)
         for name, ttl in (("long", 3600), ("short", 30)):
             body = {"port": 1, "ttl": ttl, "namespace": "staging"}

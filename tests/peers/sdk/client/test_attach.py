@@ -152,7 +152,6 @@ def test_each_call_of_a_peer_is_there_or_says_what_to_use(peer, program):
         "answer",
         "coordinates",
         "kept_broadcasts",
-        "members_without_broadcasts",
     }
 
 

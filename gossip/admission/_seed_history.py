@@ -193,6 +193,14 @@ class SeedHistory(Component):
             for sighting in self._seeds[text].sightings.values():
                 yield sighting.member, sighting.advertised
 
+    def last_heard(self) -> dict[Address, float]:
+        """Return when a member last lived at each address of a seed that has had one."""
+        return {
+            address: sighting.last_heard
+            for seed in self._seeds.values()
+            for address, sighting in seed.sightings.items()
+        }
+
     def may_lead_to_successor(self, address: Address) -> bool:
         """Whether an address belongs to a seed that is discovered, or has ever led to a member."""
         earlier = self._earlier.seeds or ()

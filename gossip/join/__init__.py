@@ -15,4 +15,4 @@ from ._split import (
     SplitProgress as SplitProgress,
     farewell as farewell,
 )
-from ._young_mesh import YoungMesh as YoungMesh
+from ._young_mesh import FOUND_WITHIN as FOUND_WITHIN, YoungMesh as YoungMesh

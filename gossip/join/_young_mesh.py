@@ -12,8 +12,9 @@ from gossamer.gossip.context import Component, Context
 from gossamer.gossip.state import ConditionChanged, Reason
 from gossamer.gossip.sync import Exchanges, SyncExchange
 
-# In seconds: members ping their lost seeds within this time.
-_FOUND_WITHIN = 2.0
+FOUND_WITHIN = 2.0
+"""The seconds in which a mesh finds its restarted seed, by the pings of `PartitionHealing`."""
+
 # In seconds: a member that ran this much earlier shows that the mesh is not new.
 _OLDER = 2.0
 _REASON = Reason(
@@ -40,7 +41,7 @@ class YoungMesh(Component):
         self._seeds = seeds
         self._mesh_ids = mesh_ids
         self._started = now
-        self._until = now + _FOUND_WITHIN
+        self._until = now + FOUND_WITHIN
         self.reason: Reason | None = None
         self.head_start = inf if restarted else 0.0
         """For how many seconds the mesh whose state it has received ran before this peer."""

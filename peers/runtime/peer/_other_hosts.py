@@ -8,7 +8,7 @@ then counts as not joined, unless it has other seeds, or has met a peer of its o
 from collections.abc import Callable
 from contextlib import suppress
 
-from gossamer.gossip import Gossip, compose
+from gossamer.gossip import FOUND_WITHIN, Gossip, compose
 from gossamer.peers.model import Unavailable
 from gossamer.peers.runtime.network import Endpoint, Network, OwnHost, SocketNetwork
 from gossamer.peers.runtime.settings import GIVE_KEY, KEY_REMEDIES, PeerConfig, stays_on_host
@@ -16,8 +16,8 @@ from gossamer.peers.system.log import logger
 
 from ._lifecycle import Lifecycle
 
-# In seconds: a mesh calls a seed that has restarted within this time.
-_FOUND_WITHIN = 10.0
+# In seconds. The margin is for lost pings, and for meshes that probe less often.
+_SOUGHT_FOR = 5 * FOUND_WITHIN
 _CAUSE = "this peer has no key, so it admits only its own host: "
 
 
@@ -39,7 +39,7 @@ def admitting(
         if refusals.is_due("gossip", host):
             extra = {"peer": gossip.name, "event": "Refused", "about": host}
             logger.warning("%s", compose(f"refused a peer at {host}: ", why), extra=extra)
-        if life().uptime < _FOUND_WITHIN:
+        if life().uptime < _SOUGHT_FOR:
             with suppress(Unavailable), life().acting(publishes=False) as now:  # it may be leaving
                 gossip.shut_out(compose(f"a peer at {host} looks for it, but ", why), now)
 

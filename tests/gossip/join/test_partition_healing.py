@@ -1,5 +1,7 @@
 """Finding members again that were declared dead."""
 
+from collections import Counter
+
 import pytest
 from virtual.cores import (
     Bench,
@@ -10,7 +12,7 @@ from virtual.cores import (
     gossip,
 )
 
-from gossamer.gossip import Address, Status
+from gossamer.gossip import Address, Resolved, Status
 from gossamer.gossip.messages import Ack, Ping
 from gossamer.simulations import Mesh
 
@@ -63,6 +65,50 @@ def test_seeds_where_nobody_lives_are_tried_as_the_dead_are() -> None:
     assert pinged == {address_of("s"), SEEDS[0]}
     count = sum(1 for _, t, _ in link.datagrams if t == SEEDS[0])
     assert 15 <= count <= 60
+
+
+@pytest.mark.parametrize("is_optional", [False, True], ids=["hosts", "ports"])
+def test_the_seed_that_was_lost_last_shares_its_pings_with_no_other(is_optional: bool) -> None:
+    """Twenty seeds never had a member, as retired hosts or the free ports of a range."""
+    bench, seed = Bench(), gossip("s")
+    vacant = [("10.1.1.1", port) for port in range(1, 21)]
+    link = Link(bench.core, seed)
+    given = {str(at): Resolved([at], is_optional=is_optional) for at in [*vacant, seed.address]}
+    bench.core.join(given, link.now)
+    link.run(20)
+    seed.leave(link.now)
+    link.run(1)
+    del link.cores[seed.address]
+    link.run(5)
+    link.datagrams.clear()
+    link.run(100)
+    pings = Counter(target for _, target, _ in link.datagrams)
+    assert pings.pop(seed.address) == pytest.approx(100, abs=10)
+    assert pings.keys() <= {*vacant}
+    assert pings.total() == pytest.approx(100 if is_optional else 400, rel=0.1)
+
+
+def test_a_seed_that_returns_beside_many_dead_members_is_met_at_once() -> None:
+    bench = Bench()
+    names = [f"p{number}" for number in range(50)]
+    bench.meet("a", *names)
+    bench.inside.joining.acquainted()
+    declare_dead(bench, names)
+    bench.core.join([SEEDS[0]], bench.now)
+    bench.run(1.5)
+    for call in bench.calls():
+        call.fail("refused", bench.now)
+    bench.inside.healing.returned("seed", SEEDS[0], bench.now)
+    assert len(bench.calls("heal")) == 1
+
+
+@pytest.mark.long
+def test_a_large_mesh_pings_an_absent_seed_six_times_in_a_period() -> None:
+    bench = Bench()
+    bench.meet(*(f"m{number}" for number in range(29)))
+    bench.core.join([SEEDS[0]], bench.now)
+    bench.inside.joining.acquainted()
+    assert 30 * _heal_pings(bench, 400) / 400 == pytest.approx(6, rel=0.25)
 
 
 def test_of_many_that_return_one_is_met_after_a_moment() -> None:

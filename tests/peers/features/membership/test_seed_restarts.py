@@ -186,3 +186,30 @@ async def test_restarted_seeds_give_no_unmarked_empty_response(seed, monkeypatch
             assert all(lookup or lookup.degraded for lookup in lookups)
             await trio.sleep(0.01)
         await become_one([*seeds, *peers[3:]])
+
+
+@pytest.mark.parametrize(
+    ("dead", "retired", "gracefully"),
+    [(6, 0, True), (0, 8, False), pytest.param(100, 8, True, marks=outside_ci)],
+)
+async def test_a_restarted_seed_is_found_within_its_hold(
+    dead, retired, gracefully, monkeypatch, autojump_clock
+):
+    """Neither dead members nor seeds that are gone for good take its pings."""
+    schedule_by_seed(monkeypatch, 1)
+    join = ips(*range(200, 200 + retired), 1)
+    async with open_town() as town:
+        [seed] = await start(town, 1, join=())
+        owner, _ = await start(town, 2, 3, join=join)
+        owner.register("orders", port=80)
+        for number in range(10, 10 + dead):
+            [member] = await start(town, number, join=ips(1))
+            await member.joined()
+            await stop([member])
+        await trio.sleep(15)
+        for _ in range(10):
+            await stop([seed], gracefully=gracefully)
+            await trio.sleep(1)
+            [seed] = await start(town, 1, join=())
+            await until(lambda seed=seed: seed.lookup("orders"), 1.5)
+            await trio.sleep(3)

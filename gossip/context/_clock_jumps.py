@@ -37,7 +37,7 @@ class ClockJumps:
         """When this peer learned that others found it silent; the next ack's clock resets it."""
 
     def is_new_setting(self, name: str, set_at: int | None) -> bool:
-        """Whether a member's clock was set since it was last read; earlier versions do not tell."""
+        """Whether a member's clock was set since it was last read, or may have been."""
         return set_at is None or set_at > self._readings.get(name, -inf)
 
     def note_reading(self, name: str, wall_ms: int) -> None:

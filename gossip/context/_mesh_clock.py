@@ -92,7 +92,7 @@ class MeshClock:
         self._members = 1
         self._up_since = now
         self.has_heard_uptime = False
-        """Whether a member has told the mesh's uptime; earlier versions do not."""
+        """Whether a member has told the mesh's uptime."""
 
     def uptime(self, now: float) -> float:
         """Return the seconds for which any peer of the mesh has run.

@@ -2,8 +2,7 @@
 
 Before this peer accepts the newcomer, it pings the member at its known address.
 If the member answers, it keeps its name, and the newcomer is refused.
-If it stays silent for a whole probe timeout, the newcomer is accepted and marked as vouched for, so
-that peers of earlier versions do not ask again.
+If it stays silent for a whole probe timeout, the newcomer is accepted and marked as vouched for.
 The ping contains the newcomer's address, so the member learns of its rival.
 """
 

@@ -3,8 +3,8 @@
 A service behind a load balancer sends its heartbeats to changing peers.
 They forward them to the owner, so the instance does not move, and no change is published.
 Heartbeats that follow soon after a datagram to the same owner wait, and share the next one.
-So an owner expects waiting heartbeats only just after a datagram. A lost datagram, or a forwarder
-of an earlier version, can still make a heartbeat late.
+So an owner expects waiting heartbeats only just after a datagram. A lost datagram can still make
+a heartbeat late.
 The owner acknowledges a datagram; otherwise it is sent again, twice at most.
 If the owner never answers, the registry decides what happens to the lease.
 

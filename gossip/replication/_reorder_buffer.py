@@ -131,7 +131,7 @@ class UnannouncedEpochs(Component):
     Merging the changes immediately would then erase everything that the member has registered.
 
     If such changes stay for long, this peer warns the member.
-    Peers of earlier versions may have merged them, so the member takes a higher epoch, which
+    Peers that did not know the member may have merged them, so it takes a higher epoch, which
     restores its records everywhere.
     """
 

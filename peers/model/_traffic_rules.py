@@ -1,7 +1,6 @@
 """The traffic rules of a service: settings in the key-value store that its callers follow.
 
-`failover` has a key of its own, because commands before 0.10.0 write all rules of the other key
-anew, without those that they do not know.
+`failover` has a key of its own, where the disks and exports of users have it.
 """
 
 import json
@@ -165,7 +164,7 @@ def _are_rules(value: bytes, prefix: str) -> bool:
     except BadInput:
         return False
     text = value.strip().strip(b"\"'").lower()
-    # Earlier versions accepted an empty value for undone rules, and had no `failover`.
+    # Stored rules can be empty if they were undone; `failover` never is.
     return bool(rules) or text == UNDONE.encode() or (not text and prefix == TRAFFIC_KEYS)
 
 

@@ -184,7 +184,7 @@ class ClockSteps:
 
     def _has_old_time(self, key: str, write: Write, step_ms: int, now: float) -> bool:
         """Whether a write without the new time has this peer's time from before the step."""
-        # Earlier versions send no `writer_ms`, even if the stamp follows another and not a clock.
+        # A stored write can lack `writer_ms`, even if the stamp follows another and not a clock.
         follows_stamp = write.instance or write.base.startswith(f"{write.written_ms:012x}")
         if follows_stamp and not write.writer_ms:
             return False

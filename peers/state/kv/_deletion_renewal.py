@@ -3,8 +3,8 @@
 A deletion is dropped after two days of the mesh's time. But a departed peer's part and an unused
 disk age by time that really passes, so they would outlast the deletion and revive the key.
 
-As after an outage, a renewed deletion is a new record, which later peers and earlier versions
-understand too. Every peer makes the same record by itself; the holder of the old one publishes it.
+As after an outage, a renewed deletion is a new record, which later peers understand too.
+Every peer makes the same record by itself; the holder of the old one publishes it.
 A value that has expired counts as a deletion, since it may hide earlier values.
 """
 

@@ -11,7 +11,7 @@ their commit marker. So the marker lists them:
 - A write may be gone for good, such as a deletion that was forgotten. So the wait ends after
   `WAIT`, or when the peer becomes ready. A ready peer does not wait for writes that may have
   expired or been forgotten by now.
-- Markers from before 0.18.0 list nothing, and older peers do not read the list.
+- Stored markers from before 0.18.0 list nothing.
 
 Example: docs/explanation/rules-by-example.md#keys-that-arrive-in-pieces
 """
@@ -53,7 +53,7 @@ def make_marker(writer: str, stamps: Mapping[str, int], ttl_ms: int | None) -> b
 
 
 def _read_marker(data: bytes) -> _Marker:
-    """Return what a marker lists; older peers accept any content, so none is refused."""
+    """Return what a marker lists; all peers must keep the same markers, so none is refused."""
     try:
         (_, _, listed, ttl_ms), _ = read_items(data, 4, large=True)
     except RecordRefused, RecordUnknown:

@@ -26,7 +26,7 @@ from ._families import BROADCASTS, CHUNKS, INSTANCES, LARGE, NAMESPACED, OF_REGI
 # The other two are history. They may use all of it, and are evicted when live data needs it:
 # earlier values first, then deletions, and of each kind the oldest first.
 # Broadcasts have no quota: they use free room, and give way (`../broadcasts/_sender.py`).
-# Records that a peer of an earlier version wrote beyond these limits stay.
+# Stored records beyond these limits stay.
 
 
 class _QuotaShare(NamedTuple):

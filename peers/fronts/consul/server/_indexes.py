@@ -8,7 +8,7 @@ over restarts; its low bits identify the answer. All indexes are below 2**53, as
   answer has the digest of the request's index, whichever peer made that index.
 - The digest leaves out what peers see differently, such as the output of a check. An answer with
   such parts never repeats the index of another peer, since it may have changed.
-- Two peers may disagree for long, as in a partition, and an index may be of an earlier version. A
+- Two peers may disagree for long, as in a partition, and an index may be from another mesh. A
   request with an unknown index that is ahead, or that comes again, is therefore delayed for a
   second, unless the answer changes. So no client's loop spins.
 - Lua prints a number with 14 digits. Such an index stands for the one that this peer issued near

@@ -126,7 +126,7 @@ def removal_tail(place: Place, *, lapsed_ms: int | None = None) -> bytes:
 
 
 class Manner(NamedTuple):
-    """How an instance is deregistered; earlier versions ignore this."""
+    """How an instance is deregistered."""
 
     failed: bool = False
     """Nobody asked for its end."""

@@ -334,7 +334,7 @@ class PermanentInstances:
         else:
             self._own.withdraw(subject, now)
 
-    # Lookups show this copy as soon as the holder is gone, and earlier versions may do so now.
+    # Lookups show this copy as soon as the holder is gone.
     def _take_results(
         self, subject: InstanceKey, entry: Entry, mine: Record, theirs: Record, now: float
     ) -> None:

@@ -3,7 +3,7 @@
 Such a deregistration is an ordinary removal from the start, so it is stored, replicated and ordered
 like any other. The removal also states a grace period. During that time, lookups still show the
 instance that it has ended, and its owner keeps the record. The writer cuts the period short when
-all members have the removal. Peers of earlier versions remove the instance at once.
+all members have the removal.
 """
 
 from collections.abc import Mapping

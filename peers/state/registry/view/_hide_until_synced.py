@@ -4,7 +4,7 @@ The update that a member lives is faster than the parts. Lookups would show its 
 were before the partition, including those that have ended since.
 That update has the version of the member's part. While any member's part is behind its version,
 the instances that lookups did not show stay hidden: another peer's part may have their removal.
-Without changes in the partition, nothing waits. Peers of earlier versions send no version.
+Without changes in the partition, nothing waits.
 """
 
 from math import inf

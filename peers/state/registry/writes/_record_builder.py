@@ -212,7 +212,7 @@ def with_portable_checks(record: Record, text: str) -> Record:
 
 
 def whole_tail(tail: bytes = b"", **items: Any) -> bytes:
-    """Return a tail that earlier peers read if it has room for everything, and else a large one."""
+    """Return a tail of the small family if it has room for everything, and else a large one."""
     has_checks = items.get("checks") or read_tail(tail).checks
     with suppress(TailTooLarge):
         written = write_tail(tail, **items)

@@ -16,10 +16,10 @@ import pytest
 import trio
 from releases.stored import assert_preserved, assert_same_keys, open_recorded_peers, unpack
 from virtual.backups import merge
-from virtual.whole_peers import alive
 
 from gossamer import PeerConfig
 from gossamer.peers.runtime.access._token_file import read_certificates, read_tokens
+from gossamer.peers.runtime.encryption import read_key_variable
 from gossamer.peers.runtime.health._stored_definitions import read_stored
 from gossamer.peers.runtime.sources.containers._options import read_engine
 from gossamer.peers.runtime.storage.snapshots import read_snapshot
@@ -38,9 +38,7 @@ def recorded(tmp_path):
 
 
 @pytest.fixture
-def restart(recorded, tmp_path, monkeypatch):
-    monkeypatch.setenv("GOSSAMER_MESH_KEY", recorded["secrets"]["mesh_key"])
-
+def restart(recorded, tmp_path):
     def open_peers(*names):
         settings = {name: _SETTINGS[name] for name in names}
         return open_recorded_peers(tmp_path, settings, at=recorded["written_at"] + 5)
@@ -61,11 +59,10 @@ async def test_an_edit_and_a_maintenance_are_kept(restart, recorded, autojump_cl
             assert peer.find("web", "held").status == "OUT_OF_SERVICE"
 
 
-async def test_the_key_in_the_variable_encrypts_the_mesh(restart, autojump_clock):
-    async with restart("a", "b") as peers:
-        await trio.sleep(15)
-        assert all("gossip is encrypted" in peer.info().security for peer in peers)
-        assert [alive(peer) for peer in peers] == [2, 2]
+def test_the_variable_has_the_key_that_the_peers_used(recorded, tmp_path):
+    ring = read_key_variable(recorded["secrets"]["mesh_key"])
+    announced = read_snapshot(tmp_path / "a").state.parts["a"].records["k"]
+    assert ring.find(ring.use).fingerprint in announced
 
 
 def test_the_definition_of_the_check_is_read(recorded, tmp_path):

@@ -7,8 +7,8 @@ Two real peers on loopback: one has the dashboards, the other owns the instances
 changes one of them repeatedly.
 A page sends the same requests as its scripts (`peers/fronts/dashboard/pages/state/mesh.js`): it
 follows the history, and after an event it asks for the changes and the latest events, at most once
-a second. Every ten seconds it gets the values of its chart. Every fourth page shows a service in
-place of the first screen, and follows its instances.
+a second. It probes the peer, and gets the values of its chart. Every fourth page shows a service in
+place of the first screen, and asks for its instances too.
 
 The figures are the watched peer's CPU time, the bytes that each page gets, and the round trip
 of a ping of the mesh's protocol; first without pages, then with them.
@@ -57,23 +57,22 @@ class Page:
         self._address = address
         self._service = opened
         self._changed = threading.Event()
-        works = [self._follow, self._refresh]
+        works = [self._follow, self._refresh, partial(self._poll, "/health/live", 2.0)]
         if opened is None:
             works.append(partial(self._poll, "/v1/convergence", _REGULAR))
         else:
-            works.append(self._search)
             works.append(partial(self._poll, f"/v1/summary/{opened}", 2.0))
             works.append(partial(self._poll, f"/v1/counts/{opened}", _REGULAR))
         for work in works:
             threading.Thread(target=work, daemon=True).start()
 
-    def _get(self, connection: HTTPConnection, path: str) -> tuple[bytes, str | None]:
+    def _get(self, connection: HTTPConnection, path: str) -> bytes:
         connection.request("GET", path)
         response = connection.getresponse()
         body = response.read()
         assert response.status == 200, (path, body)
         self.bytes += len(body)
-        return body, response.getheader("X-Gossamer-Index")
+        return body
 
     def _follow(self) -> None:
         connection = HTTPConnection(self._address)
@@ -89,9 +88,11 @@ class Page:
         about = f"service={self._service}" if self._service else "important=true"
         version = ""
         while True:
-            body, _ = self._get(connection, f"/v1/overview?since={version}")
+            if self._service:
+                self._get(connection, f"/v1/instances?namespace=*&limit=20&{about}")
+            body = self._get(connection, f"/v1/overview?since={version}")
             version = json.loads(body)["version"]
-            body, _ = self._get(connection, f"/v1/events/summary?{about}&last=20")
+            body = self._get(connection, f"/v1/events/summary?{about}&last=20")
             if not json.loads(body)["lines"]:  # then the first screen shows ordinary events
                 self._get(connection, "/v1/events/summary?last=20")
             time.sleep(_PAUSE)
@@ -103,14 +104,6 @@ class Page:
         while True:
             self._get(connection, path)
             time.sleep(period)
-
-    def _search(self) -> None:
-        connection = HTTPConnection(self._address)
-        path, wait = f"/v1/instances?namespace=*&limit=20&service={self._service}", ""
-        while True:
-            _, index = self._get(connection, path + wait)
-            wait = f"&wait=25&index={index}"
-            time.sleep(1.2)
 
 
 def first_screen(address: str) -> str:

@@ -217,6 +217,17 @@ def test_a_token_opens_the_page_and_its_scopes_hold(browser: Browser, tmp_path: 
         page.close()
 
 
+def test_a_token_without_a_scope_for_keys_is_told_which(page: Page, tmp_path: Path) -> None:
+    tokens = tmp_path / "tokens.toml"
+    tokens.write_text('[anonymous]\nscopes = ["read"]')
+    tokens.chmod(0o600)
+    with peers_in(tmp_path) as peers:
+        peer = peers.start("a", "--http-token-file", str(tokens))
+        page.goto(f"http://{peer.http}/#/keys")
+        expect(page.locator("main .notice")).to_contain_text("or kv:read: for all keys")
+        page.close()
+
+
 def status(demo: str) -> str:
     """Return the status of one instance."""
     return str(instance(demo)["status"])

@@ -1,7 +1,9 @@
 """Each action of the dashboard, in a real browser: its effect at a real peer, and its undo."""
 
 import signal
+import time
 from collections.abc import Callable, Iterator
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +19,7 @@ LIMIT = 30
 AFTER_UNDO = 10_500
 ONE = "/v1/services/orders/instances/one"
 RULES, CANARY = "gossamer/traffic/orders", 'canary = "v2 5%"'
+FAILOVER = "gossamer/failover/orders"
 
 
 # Automatic, so that it outlives the page, which would log its end.
@@ -94,10 +97,14 @@ def write(peer: RunningPeer, key: str, text: str) -> None:
     assert peer.ask("POST", "/v1/kv", {"values": {key: text}})[0] == 200
 
 
+def entry(peer: RunningPeer, key: str) -> dict[str, Any]:
+    """Return the details of a key's value; empty if it has none."""
+    return next(iter(peer.ask("GET", f"/v1/kv/{key}?details")[1].get("items", ())), {})
+
+
 def value(peer: RunningPeer, key: str) -> Any:
     """Return the value of a key, or None."""
-    items = peer.ask("GET", f"/v1/kv/{key}?details")[1].get("items")
-    return items[0]["value"] if items else None
+    return entry(peer, key).get("value")
 
 
 @only_all
@@ -159,6 +166,23 @@ def test_a_maintenance_ends(page: Page, peer: RunningPeer) -> None:
     assert peer.info()["maintenance"]["reason"] == "kernel"
 
 
+def test_the_end_of_a_maintenance_names_a_drain_that_still_holds(page, peer):
+    assert gossamer("maintenance", "on", "--member", "a", "--force", http=peer.http).code == 0
+    peer.ask("PUT", "/v1/maintenance", {})
+    visit(page, peer, "members/a")
+    dialog = ask(page, "End the maintenance")
+    expect(dialog).to_contain_text('"gossamer maintenance off --member a"')
+    press(dialog, "End maintenance")
+    expect(page.locator(".toast")).to_contain_text("a: instances stay out of service")
+    assert (peer.info()["maintenance"], peer.lookup("orders")) == (None, set())
+
+
+def test_the_page_of_a_deregistered_instance_says_so(refused, peer):
+    visit(refused, peer, "instances/one?service=orders")
+    act(refused, "Deregister", "Deregister it")
+    expect(refused.locator("main .notice")).to_contain_text("This instance is not registered.")
+
+
 @only_all
 @pytest.mark.parametrize("view", ["members", "members/b"])
 def test_a_dead_member_is_forgotten(page: Page, peers: Peers, peer: RunningPeer, view: str) -> None:
@@ -200,13 +224,14 @@ def test_traffic_rules_are_changed(page: Page, peer: RunningPeer) -> None:
 
 @only_all
 def test_traffic_rules_are_ended(page: Page, peer: RunningPeer) -> None:
-    """Undo writes them again."""
+    """As with the command, the failover rule ends too. Undo writes both again."""
     write(peer, RULES, CANARY)
+    write(peer, FAILOVER, 'failover = "nearest"')
     visit(page, peer, "services/orders")
     act(page, "Remove rules", "Remove rules")
-    becomes(lambda: value(peer, RULES), "none")
+    becomes(lambda: (value(peer, RULES), value(peer, FAILOVER)), ("none", "none"))
     undo(page)
-    assert value(peer, RULES) == CANARY
+    assert (value(peer, RULES), value(peer, FAILOVER)) == (CANARY, 'failover = "nearest"')
 
 
 @only_all
@@ -263,6 +288,127 @@ def test_an_unsaved_change_is_marked(page, peers, peer, tmp_path: Path, has_disk
     page.evaluate("location.hash = '#/instances'")
     act(page, "Deregister", "Deregister it")
     expect(page.locator(".toast").last).to_have_text("Deregister one: done")
+
+
+# Values that end
+
+ENDS = pytest.mark.parametrize(
+    ("option", "words"),
+    [("--ttl=1h", "ends at "), ("--instance=orders/one", "ends when orders/one is removed")],
+)
+
+
+def put(peer, *arguments):
+    assert gossamer("kv", "put", *arguments, http=peer.http).code == 0
+
+
+def ends(peer, key):
+    found = entry(peer, key)
+    return bool(found["expires_at"] or found["instance"])
+
+
+@ENDS
+def test_a_restored_value_is_permanent(page, peer, option, words):
+    """Undo returns to the value that ends."""
+    write(peer, "k", "a")
+    put(peer, "k", "b", option)
+    visit(page, peer, "keys/k")
+    dialog = ask(page, "Write it again")
+    expect(dialog).to_contain_text(words)
+    press(dialog, "Write it")
+    becomes(lambda: value(peer, "k"), "a")
+    assert not ends(peer, "k")
+    undo(page)
+    assert (value(peer, "k"), ends(peer, "k")) == ("b", True)
+
+
+@pytest.mark.parametrize("option", ["--ttl=5", "--instance=orders/one"])
+def test_a_value_that_has_ended_is_not_current(page, peer, option):
+    """The open page notices the end, and a new write meets no conflict."""
+    write(peer, "k", "off")
+    visit(page, peer, "keys/k")
+    expect(page.locator("article", has_text="current")).to_contain_text("off")
+    put(peer, "k", "on", option)
+    expect(page.locator("article")).to_have_count(2)
+    peer.ask("DELETE", ONE)
+    expect(page.locator("main")).to_contain_text("The key has no value.")
+    expect(page.get_by_text("current")).to_have_count(0)
+    expect(page.get_by_role("button", name="Delete")).to_have_count(0)
+    expect(page.get_by_role("button", name="Write it again")).to_have_count(2)
+    act(page, "Write another value", "Write it", Value="new")
+    expect(page.locator(".toast")).to_contain_text("Write k: done")
+    assert (value(peer, "k"), ends(peer, "k")) == ("new", False)
+
+
+@ENDS
+def test_an_edit_keeps_the_end_only_on_request(page, peer, option, words):
+    """The browser's clock is a day ahead, which must not shorten the TTL."""
+    put(peer, "k", "old", option)
+    page.clock.install(time=time.time() + 86_400)
+    page.goto(f"http://{peer.http}/#/keys/k")
+    expect(page.locator("main .notice")).to_contain_text(words)
+    dialog = ask(page, "Write another value", Value="kept")
+    expect(dialog).to_contain_text(words)
+    dialog.get_by_label("Keep the end").check()
+    press(dialog, "Write it")
+    expect(page.locator(".toast")).to_contain_text(f"done; it {words}")
+    expect(page.locator("article", has_text="current")).to_contain_text("kept")
+    if end := entry(peer, "k")["expires_at"]:
+        assert 3400 < datetime.fromisoformat(end).timestamp() - time.time() < 3605
+    act(page, "Write another value", "Write it", Value="new")
+    becomes(lambda: value(peer, "k"), "new")
+    assert not ends(peer, "k")
+
+
+def test_removed_rules_do_not_inherit_an_end(page, peer):
+    put(peer, RULES, CANARY, "--ttl=1h")
+    visit(page, peer, "services/orders")
+    expect(page.locator("main")).to_contain_text("These rules end at ")
+    act(page, "Remove rules", "Remove rules")
+    becomes(lambda: value(peer, RULES), "none")
+    assert not ends(peer, RULES)
+
+
+# Connections
+
+
+@pytest.mark.parametrize("view", ["keys/k", "services/orders"])
+def test_three_windows_hold_one_connection_each(browser, peer, view):
+    """They share the browser's six, and all show an action of one."""
+    write(peer, "k", "old")
+    with browser.new_context() as context:
+        sent = []
+        context.on("request", lambda request: sent.append(request.url))
+        windows = [context.new_page() for _ in range(3)]
+        for window in windows:
+            window.goto(f"http://{peer.http}/#/{view}")
+            expect(window.locator(".connection")).to_have_text("Live")
+        if view == "keys/k":
+            act(windows[0], "Write another value", "Write it", Value="edited")
+        else:
+            act(windows[0], "Drain", "Drain it", Reason="edited")
+        for window in windows:
+            expect(window.locator("main")).to_contain_text("edited")
+        press(windows[0], "Undo")
+        expect(windows[0].locator(".toast")).to_contain_text("Undone")
+        assert not [url for url in sent if "wait=" in url]
+        assert len([url for url in sent if "v1/events?last" in url]) == 3
+
+
+def test_a_frozen_peer_is_offline_and_an_undo_is_pending(refused, peer):
+    refused.goto(f"http://{peer.http}/#/keys/k")
+    act(refused, "Write another value", "Write it", Value="new")
+    expect(refused.locator(".toast")).to_contain_text("done")
+    peer.signal(signal.SIGSTOP)
+    try:
+        press(refused, "Undo")
+        expect(refused.locator(".toast")).to_have_text("Undoing …")
+        # Well before the page's data counts as old.
+        expect(refused.locator(".connection")).to_have_text("Offline", timeout=12_000)
+    finally:
+        peer.signal(signal.SIGCONT)
+    expect(refused.locator(".toast")).to_contain_text("Undone")
+    expect(refused.locator(".connection")).to_have_text("Live")
 
 
 # What the page has not seen
@@ -397,7 +543,11 @@ def test_an_action_at_a_stopped_peer_is_named(refused, peer):
 
 @pytest.mark.parametrize(
     ("before", "typed", "after"),
-    [("\na\r\nb\nc\r", {}, "\na\r\nb\nc\r"), ("a\r\nb", {"Value": "a\nc\n"}, "a\r\nc\r\n")],
+    [
+        ("\na\r\nb\nc\r", {}, "\na\r\nb\nc\r"),
+        ("a\r\nb", {"Value": "a\nc\n"}, "a\r\nc\r\n"),
+        ("a\r\nb\nc\rd\ne", {"Value": "new\na\nB\nc\ne"}, "new\r\na\r\nB\nc\re"),
+    ],
 )
 def test_a_double_click_writes_once_and_line_ends_stay(page, peer, before, typed, after):
     write(peer, "k", before)

@@ -105,6 +105,14 @@ def test_a_phone_has_the_views_in_a_menu(page: Page, site: str) -> None:
     assert page.evaluate("document.documentElement.scrollWidth") == 320
 
 
+@pytest.mark.parametrize("width", [320, 430])
+def test_the_suggestions_fit_a_phone(page: Page, site: str, width: int) -> None:
+    page.set_viewport_size({"width": width, "height": 640})
+    page.goto(site)
+    page.locator(".quick input").fill("a")
+    expect(page.locator(".quick ul")).to_be_in_viewport(ratio=1)
+
+
 @only_all
 @pytest.mark.parametrize(
     ("address", "title"),

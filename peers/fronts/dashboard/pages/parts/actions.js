@@ -42,7 +42,8 @@ export function Actions() {
   showToast = (toast) => {
     const added = { key: Math.random(), ...toast };
     setToasts((before) => [...before, added]);
-    setTimeout(() => drop(added), UNDO);
+    if (toast.until) toast.until.then(() => drop(added));
+    else setTimeout(() => drop(added), UNDO);
   };
   return html`
     ${asked && html`<${Question} ...${asked} close=${() => setAsked((now) => (now === asked ? null : now))} />`}
@@ -77,8 +78,10 @@ function Toast({ title, text, undo, isBad, isUnsaved, drop }) {
   }, []);
   const click = async () => {
     drop();
+    const undoing = carryOut(undo);
+    showToast({ text: "Undoing …", until: Promise.allSettled([undoing]) });
     try {
-      const { isUnsaved } = await carryOut(undo);
+      const { isUnsaved } = await undoing;
       showToast({ text: "Undone", isUnsaved });
     } catch (error) {
       showToast({ text: describeFailure(`Undo of "${title}"`, error), isBad: true });
@@ -133,6 +136,7 @@ function Question({ title, text, warning, verb, fields, act, close }) {
       ${fields.map(
         // A `value` would replace what the user has written, whenever the dialog is drawn again.
         ({ label, long, value: defaultValue, ...rest }) => {
+          if (rest.type === "checkbox") return html`<label class="checkbox"><input ...${rest} /> ${label}</label>`;
           const given = { ...rest, defaultValue };
           return html`<label>${label} ${long ? html`<textarea ...${given} />` : html`<input ...${given} />`}</label>`;
         },

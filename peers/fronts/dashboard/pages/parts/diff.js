@@ -5,7 +5,7 @@ const MOST = 2000;
 /**
  * Return the lines of both texts as `{kind, line}`; `kind` is "same", "removed" or "added".
  *
- * It is the longest common subsequence; of longer texts all lines count as replaced.
+ * It is the longest common subsequence; of a longer change, all lines count as replaced.
  * A line that was replaced by another one has the range that `differs`, as two places.
  */
 export function diff(before, after) {
@@ -35,8 +35,18 @@ function point(removed, added) {
 }
 
 function compare(before, after) {
-  const old = before === "" ? [] : before.split("\n");
-  const now = after === "" ? [] : after.split("\n");
+  const [old, now] = [before, after].map((text) => (text === "" ? [] : text.split("\n")));
+  const most = Math.min(old.length, now.length);
+  let head = 0;
+  while (head < most && old[head] === now[head]) head++;
+  let tail = 0;
+  while (tail < most - head && old.at(-1 - tail) === now.at(-1 - tail)) tail++;
+  const same = (line) => ({ kind: "same", line });
+  const middle = align(old.slice(head, old.length - tail), now.slice(head, now.length - tail));
+  return [...old.slice(0, head).map(same), ...middle, ...old.slice(old.length - tail).map(same)];
+}
+
+function align(old, now) {
   if (old.length > MOST || now.length > MOST) {
     return [...old.map((line) => ({ kind: "removed", line })), ...now.map((line) => ({ kind: "added", line }))];
   }

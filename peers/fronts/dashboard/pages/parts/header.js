@@ -28,8 +28,8 @@ const OLD = 30_000;
 
 export function Header({ views, shown }) {
   const now = useClock();
-  const { info, refusal, stream, askedAt, shownAt } = useMesh();
-  const isOld = !refusal && askedAt > 0 && (stream === "broken" || now - Math.max(askedAt, shownAt) > OLD);
+  const { info, refusal, stream, isSilent, askedAt, shownAt } = useMesh();
+  const isOld = !refusal && askedAt > 0 && (stream === "broken" || isSilent || now - Math.max(askedAt, shownAt) > OLD);
   const [kind, text] =
     isOld || stream === "broken" ? ["bad", "Offline"] : info && stream === "live" ? ["good", "Live"] : ["off", "Connecting"];
   return html`<header class="top">

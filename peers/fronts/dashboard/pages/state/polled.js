@@ -7,7 +7,7 @@ import { ask, Refused } from "./requests.js";
  * Return the latest document of a path, or null before the first one; a hidden tab asks for nothing.
  *
  * It is loaded every `period` milliseconds, and whenever `occasion` changes.
- * If the peer refuses the request, the document is `{error}`, with its sentence.
+ * If the peer refuses the request, the document is `{error, code}`, with its sentence and HTTP status.
  */
 export function usePolled(path, period, occasion) {
   const [found, setFound] = useState(null);
@@ -22,7 +22,7 @@ export function usePolled(path, period, occasion) {
         setFound(await ask(path, { signal }));
       } catch (error) {
         // After other errors the old values stay; the frame says that the peer does not respond.
-        if (error instanceof Refused && error.status < 429) setFound({ error: error.message });
+        if (error instanceof Refused && error.status < 429) setFound({ error: error.message, code: error.status });
       }
       isAsking = false;
     };

@@ -3,6 +3,9 @@
 //
 // A token is stored for this tab alone.  It is sent in a header, which `EventSource` cannot do, so
 // streams are read with `fetch`.
+//
+// A browser opens only six connections to a peer, for all its windows together.  So a page holds
+// one, for the stream of events, and sends no long poll.
 
 import { forTab } from "./storage.js";
 
@@ -14,6 +17,15 @@ const SILENCE = 35_000;
 
 /** How many changes the peer has made without a disk or another peer having them. */
 export let unsavedCount = 0;
+
+// In milliseconds: how far the peer's clock is ahead of the browser's.  `Date` has only whole seconds.
+let clockOffset = 0;
+const CLOCKS_AGREE = 2000;
+
+/** Return the seconds until a time that the peer has named; the browser's clock may be wrong. */
+export function secondsUntil(moment) {
+  return (Date.parse(moment) - Date.now() - clockOffset) / 1000;
+}
 
 /** An error answer of the peer, with its sentence. */
 export class Refused extends Error {
@@ -42,12 +54,10 @@ function headersOf(more) {
 /**
  * Send a request, with a `body` that becomes JSON, or `raw` bytes.
  *
- * `waits` is for how many milliseconds the peer may delay its answer.
  * Returns the response, or throws `Refused` or an error of the browser.
  */
-export async function send(method, path, { body, raw, headers = {}, signal, waits = 0 } = {}) {
-  if (waits) await untilShown(); // a hidden tab follows nothing
-  const limit = AbortSignal.timeout(waits + PATIENCE);
+export async function send(method, path, { body, raw, headers = {}, signal } = {}) {
+  const limit = AbortSignal.timeout(PATIENCE);
   const response = await fetch(path, {
     method,
     headers: headersOf(body ? { "Content-Type": "application/json", ...headers } : headers),
@@ -55,6 +65,8 @@ export async function send(method, path, { body, raw, headers = {}, signal, wait
     cache: "no-store",
     signal: signal ? AbortSignal.any([signal, limit]) : limit,
   });
+  const offset = Date.parse(response.headers.get("Date")) - Date.now();
+  clockOffset = Math.abs(offset) > CLOCKS_AGREE ? offset : 0;
   if (!response.ok) throw new Refused(response.status, await sentenceOf(response));
   if (response.headers.has("X-Gossamer-Unsaved")) unsavedCount += 1;
   return response;

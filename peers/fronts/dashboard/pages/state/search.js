@@ -1,17 +1,15 @@
 // Searches at the peer, which sends one page of what it finds.
 //
 // A new search ends the one before, so a late answer never replaces a newer one.  The old rows stay
-// until the new ones are here.  Then the page follows changes by long polls, unless it is hidden.
+// until the new ones are here.  The search is repeated whenever the page updates the mesh.
 
 import { useEffect, useState } from "../vendor/htm-preact.js";
+import { nextUpdate } from "./mesh.js";
 import { Refused, send } from "./requests.js";
 
 export const PAGE = 50;
 // In milliseconds: keys that follow each other within this time make one search.
 const TYPING = 70;
-const BETWEEN_CHANGES = 1200;
-const RETRY = 2000;
-const WAIT = 25_000;
 
 /** Return the parameters of a search for the query of an address; `sorts` are the valid ones. */
 export function searchOf(query, sorts) {
@@ -29,26 +27,20 @@ export function useSearch(path, parameters) {
   const filled = Object.entries({ namespace: "*", limit: PAGE, ...parameters }).filter(([, value]) => value);
   const url = `${path}?${new URLSearchParams(filled)}`;
   const [state, setState] = useState({ found: null, asked: {} });
-  const [isHidden, setHidden] = useState(document.hidden);
   useEffect(() => {
-    const note = () => setHidden(document.hidden);
-    document.addEventListener("visibilitychange", note);
-    return () => document.removeEventListener("visibilitychange", note);
-  }, []);
-  useEffect(() => {
-    if (isHidden && state.url === url) return undefined;
     const ended = new AbortController();
     const { signal } = ended;
     let timer;
     let shown;
-    const look = async (index) => {
+    const look = async () => {
+      const updated = nextUpdate("instances", signal);
       try {
-        const response = await send("GET", index ? `${url}&wait=${WAIT / 1000}&index=${index}` : url, { signal, waits: index ? WAIT : 0 });
+        const response = await send("GET", url, { signal });
         const text = await response.text();
         if (signal.aborted) return;
         if (text !== shown) setState({ found: JSON.parse(text), asked: parameters, url });
         shown = text;
-        if (!isHidden) timer = setTimeout(look, index ? BETWEEN_CHANGES : TYPING * 5, response.headers.get("X-Gossamer-Index"));
+        updated.then(look);
       } catch (error) {
         if (signal.aborted) return;
         shown = undefined;
@@ -56,7 +48,7 @@ export function useSearch(path, parameters) {
         const sentence = isRefused ? error.message : "The peer did not respond to this search.";
         // The rows of this very search may stay: the frame says how old they are.
         setState((before) => (!isRefused && before.url === url ? before : { ...before, url, error: sentence }));
-        if (error.status !== 400) timer = setTimeout(look, RETRY);
+        if (error.status !== 400) updated.then(look);
       }
     };
     timer = setTimeout(look, state.url && state.asked.q !== parameters.q ? TYPING : 0);
@@ -64,6 +56,6 @@ export function useSearch(path, parameters) {
       clearTimeout(timer);
       ended.abort();
     };
-  }, [url, isHidden]);
+  }, [url]);
   return { ...state, isBusy: state.url !== url };
 }

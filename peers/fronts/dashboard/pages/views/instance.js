@@ -7,7 +7,7 @@ import { Age, dated, duration, Status, useClock } from "../parts/common.js";
 import { InstanceActions, pathOfInstance } from "./instance_actions.js";
 import { addressOf, CHECK_KINDS, statusOf, why } from "./instances.js";
 
-// In milliseconds.  It is polled, because a browser opens only six connections to a peer.
+// In milliseconds.
 const PERIOD = 1000;
 
 export function Instance({ about: id }) {
@@ -26,7 +26,9 @@ function OfService({ service, id }) {
       <h1><bdi>${id}</bdi></h1>
       ${instance && html`<${Status} ...${statusOf(instance)} /><${InstanceActions} instance=${instance} />`}
     </div>
-    ${!instance && html`<p class=${found ? "notice" : "quiet"}>${found?.error ?? "Loading …"}</p>`}
+    ${found?.code === 404
+      ? html`<p class="notice">This instance is not registered. <a href=${link("events", "", { service })}>The events of ${service}</a> say why, if it was.</p>`
+      : !instance && html`<p class=${found ? "notice" : "quiet"}>${found?.error ?? "Loading …"}</p>`}
     ${reasons.length > 0 && html`<div class="notice" role="status">${reasons}</div>`}
     ${instance &&
     html`<div class="grid instance">

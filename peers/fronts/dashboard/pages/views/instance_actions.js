@@ -2,7 +2,7 @@
 
 import { html } from "../vendor/htm-preact.js";
 import { mesh } from "../state/mesh.js";
-import { ask, pathOf, send } from "../state/requests.js";
+import { ask, pathOf, secondsUntil, send } from "../state/requests.js";
 import { mayChangeInstances } from "../state/rights.js";
 import { Changed, confirm, Declined } from "../parts/actions.js";
 
@@ -60,7 +60,7 @@ function describeChange(seen, present) {
 /** Restore the override that an action replaced, with its reason and its end. */
 async function undo(written, override) {
   const { status, reason, expires_at: end } = override ?? {};
-  const expires = end ? (Date.parse(end) - Date.now()) / 1000 : undefined;
+  const expires = end ? secondsUntil(end) : undefined;
   const isOver = !override || expires < 1;
   const request = isOver ? ["DELETE", "/status"] : ["PUT", "/status", { status, reason, expires }];
   const { before, after } = await changeIfSame(written, ...request);
@@ -87,7 +87,7 @@ function warnIfLast({ service, status }) {
 function drain(instance) {
   const question = {
     title: `Drain ${instance.id}`,
-    text: "Lookups do not return it any more, but its process continues. This lasts until you undrain it.",
+    text: "Lookups do not return it any more, but its process continues. This lasts until you undrain it, or it restarts.",
     warning: warnIfLast(instance),
     verb: "Drain it",
     fields: [{ name: "reason", label: "Reason, for other operators", maxlength: 200 }],

@@ -1,41 +1,35 @@
 // Keys and values, with their earlier values and conflicts.
 
 import { html, useEffect, useMemo, useState } from "../vendor/htm-preact.js";
-import { send } from "../state/requests.js";
+import { ask, Refused } from "../state/requests.js";
 import { diff } from "../parts/diff.js";
 import { dated } from "../parts/common.js";
 import { Choice, Filters, Search } from "../parts/filters.js";
 import { Table } from "../parts/table.js";
 import { link, useQuery } from "../state/address.js";
-import { pause } from "../state/mesh.js";
+import { nextUpdate } from "../state/mesh.js";
 import { mayWriteKey, readablePrefixes } from "../state/rights.js";
-import { deleteValue, describeBinary, editValue, hasValue, isEncrypted, pathOfKey, restoreValue } from "./key_actions.js";
+import { deleteValue, describeBinary, describeEnd, editValue, hasValue, isEncrypted, pathOfKey, restoreValue } from "./key_actions.js";
 
-const WAIT = 25;
-
-/** Repeat a request whenever a key below the path changes; return the last answer. */
+/** Return `{document}` or `{error}` for a question about keys, and ask again when a key has changed. */
 export function useKeys(path, question) {
   const [found, setFound] = useState({});
   useEffect(() => {
     const ended = new AbortController();
     const { signal } = ended;
-    (async () => {
-      let index;
-      while (!signal.aborted) {
-        try {
-          const wait = index === undefined ? "" : `&wait=${WAIT}&index=${index}`;
-          const response = await send("GET", `${path}?${question}${wait}`, { signal, waits: WAIT * 1000 });
-          setFound({ document: await response.json() });
-          index = response.headers.get("X-Gossamer-Index");
-          await pause(300);
-        } catch (error) {
-          if (signal.aborted) return;
-          setFound({ error: error.message });
-          index = undefined;
-          await pause(3000);
-        }
+    const look = async () => {
+      const updated = nextUpdate("keys", signal);
+      try {
+        setFound({ document: await ask(`${path}?${question}`, { signal }) });
+      } catch (error) {
+        if (signal.aborted) return;
+        // The old values may stay: the frame says that the peer does not respond.
+        const isRefused = error instanceof Refused;
+        setFound((before) => (before.document && !isRefused ? before : { error: isRefused ? error.message : "The peer did not respond." }));
       }
-    })();
+      updated.then(look);
+    };
+    look();
     return () => ended.abort();
   }, [path, question]);
   return found;
@@ -52,7 +46,13 @@ const COLUMNS = [{ name: "Key", sortBy: (key) => key, cell: (key) => html`<a hre
 export function Keys() {
   const [{ prefix: wanted }] = useQuery();
   const prefixes = readablePrefixes();
-  const prefix = prefixes.includes(wanted) ? wanted : (prefixes[0] ?? "");
+  if (!prefixes.length) {
+    return html`<h1>KV store</h1>
+      <p class="notice">
+        Your token may not list keys. That needs a scope such as <code>kv:read:app/</code>, or <code>kv:read:</code> for all keys.
+      </p>`;
+  }
+  const prefix = prefixes.includes(wanted) ? wanted : prefixes[0];
   return html`<${KeyList} key=${prefix} prefix=${prefix} prefixes=${prefixes} />`;
 }
 
@@ -91,10 +91,12 @@ function KeyList({ prefix, prefixes }) {
 }
 
 export function Key({ about: name }) {
-  const { document, error } = useKeys(pathOfKey(name), "history");
+  // The last write need not be the value: it may have ended.
+  const { document, error } = useKeys(pathOfKey(name), "details");
+  const current = document?.items[0];
+  const history = useKeys(pathOfKey(name), "history").document?.items;
   const conflicts = useKeys(pathOfKey(name), "conflicts").document?.items ?? [];
-  const writes = document?.items ?? [];
-  const [latest] = writes;
+  const writes = (document && history) ?? [];
   const lost = conflicts.filter((each) => each.key === name);
   return html`
     <div class="title">
@@ -103,35 +105,39 @@ export function Key({ about: name }) {
       ${document &&
       mayWriteKey(name) &&
       html`<div class="actions">
-        <button onClick=${() => editValue(name, latest)}>Write another value</button>
-        ${hasValue(latest) && html`<button onClick=${() => deleteValue(name, latest)}>Delete</button>`}
+        <button onClick=${() => editValue(name, current)}>Write another value</button>
+        ${current && html`<button onClick=${() => deleteValue(name, current)}>Delete</button>`}
       </div>`}
     </div>
     ${error && html`<p class="notice">${error}</p>`}
+    ${document && !current && html`<p class="notice" role="status">The key has no value.</p>`}
+    ${describeEnd(current) && html`<p class="notice" role="status">The current value ends ${describeEnd(current)}.</p>`}
     ${lost.length > 0 &&
     html`<section class="card" aria-labelledby="lost-title">
       <h2 id="lost-title">Values that lost to a concurrent write</h2>
-      ${lost.map((each) => html`<${Write} write=${each} against=${latest} name=${name} latest=${latest} />`)}
+      ${lost.map((each) => html`<${Write} write=${each} against=${current} name=${name} current=${current} />`)}
     </section>`}
     <section class="card" aria-labelledby="writes-title">
       <h2 id="writes-title">Last writes</h2>
-      ${document && !writes.length && html`<p class="empty">The key has no value.</p>`}
+      ${history?.length === 0 && html`<p class="empty">This peer knows none.</p>`}
       ${writes.map(
-        (each, place) => html`<${Write} write=${each} against=${writes[place + 1]} name=${name} latest=${latest} />`,
+        (each, place) => html`<${Write} write=${each} against=${writes[place + 1]} name=${name} current=${current} />`,
       )}
     </section>
   `;
 }
 
 /** One write, with its differences from another one. */
-function Write({ write, against, name, latest }) {
-  const mayRestore = write !== latest && hasValue(write) && mayWriteKey(name) && (isEncrypted(write) || !isEncrypted(latest));
+function Write({ write, against, name, current }) {
+  const isCurrent = write.stamp === current?.stamp;
+  const mayRestore = !isCurrent && hasValue(write) && mayWriteKey(name) && (isEncrypted(write) || !isEncrypted(current));
   return html`<article class="write" key=${write.stamp}>
     <p class="title small">
       <span>${dated(write.written_at)} by <strong>${write.by}</strong></span>
       <span class="quiet">${write.content_type}</span>
-      ${write === latest && html`<span class="tag">current</span>`}
-      ${mayRestore && html`<button class="small" onClick=${() => restoreValue(name, latest, write)}>Write it again</button>`}
+      ${describeEnd(write) && html`<span class="quiet">set to end ${describeEnd(write)}</span>`}
+      ${isCurrent && html`<span class="tag">current</span>`}
+      ${mayRestore && html`<button class="small" onClick=${() => restoreValue(name, current, write)}>Write it again</button>`}
     </p>
     ${write.value === null ? html`<p class="quiet">deleted</p>` : html`<${Value} write=${write} against=${against} />`}
   </article>`;

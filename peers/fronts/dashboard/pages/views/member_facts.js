@@ -1,6 +1,7 @@
 // What the list of members and a member's page share: words for its facts, and the actions on it.
 
 import { html } from "../vendor/htm-preact.js";
+import { mesh } from "../state/mesh.js";
 import { ask, pathOf, send } from "../state/requests.js";
 import { mayOperate } from "../state/rights.js";
 import { Changed, confirm, Declined } from "../parts/actions.js";
@@ -50,6 +51,10 @@ export function remarks(member) {
   return said.filter(Boolean).join("; ");
 }
 
+async function readMember(name) {
+  return (await ask("v1/members")).members.find((member) => member.name === name);
+}
+
 /** Begin or end this peer's maintenance, if that still is as `seen`; return the peer's response. */
 async function setMaintenance(seen, wanted) {
   const { maintenance } = await ask("v1/info");
@@ -61,23 +66,43 @@ async function setMaintenance(seen, wanted) {
   return (await request).json();
 }
 
+/** Return the words for the drains that outlast a member's maintenance; "" if there are none. */
+function describeHolds({ drains = [] } = {}) {
+  if (!drains.length) return "";
+  const commands = drains.map((drain) => `"gossamer maintenance off --${drain}"`).join(" and ");
+  return `instances stay out of service, since the maintenance of ${drains.join(" and ")} still holds; to end that, run ${commands}.`;
+}
+
+/** Return a warning if other members on its host have instances, as `gossamer maintenance on` does. */
+function warnOfNeighbors({ name, address }) {
+  const host = address.slice(0, address.lastIndexOf(":") + 1);
+  const others = mesh.members.filter((other) => other.name !== name && other.address.startsWith(host) && other.instances && !other.maintenance);
+  const command = `gossamer maintenance on --host ${host.replace(/^\[|\]?:$/g, "")}`;
+  return others.length > 0 && `This does not cover the other members on its host; for all, run "${command}".`;
+}
+
 /** Take all instances of this peer out of service, or back; no peer can do this for another one. */
-export function Maintenance({ info: { name, maintenance } }) {
+export function Maintenance({ info }) {
   if (!mayOperate()) return null;
+  const { name, maintenance } = info;
+  const member = mesh.members.find((each) => each.name === name);
   const act = async (fields) => {
     const { maintenance: written, emptied = [] } = await setMaintenance(maintenance, !maintenance && fields);
-    const outcome = emptied.length ? `done; left with nothing UP: ${emptied.join(", ")}` : "done";
+    const holds = !written && describeHolds(await readMember(name).catch(() => member));
+    const outcome = holds || (emptied.length ? `done; left with nothing UP: ${emptied.join(", ")}` : "done");
     return { outcome, undo: () => setMaintenance(written, maintenance) };
   };
   const question = maintenance
     ? {
         title: `End the maintenance of ${name}`,
-        text: "Its instances get the status that their services report again.",
+        text: "Its instances return to service, except those that are drained or have an override.",
+        warning: describeHolds(member) && `Its drained ${describeHolds(member)}`,
         verb: "End maintenance",
       }
     : {
         title: `Take ${name} out of service`,
         text: "Lookups return none of its instances, until you end the maintenance. The peer keeps running.",
+        warning: warnOfNeighbors(info),
         verb: "Take it out",
         fields: [{ name: "reason", label: "Reason, for other operators", maxlength: 200 }],
       };
@@ -92,7 +117,7 @@ const NEVER_FORGET = "Never forget members during a partition, or both sides acc
 function forget(seen) {
   const { name } = seen;
   const act = async () => {
-    const present = (await ask("v1/members")).members.find((member) => member.name === name);
+    const present = await readMember(name);
     if (present && isGone(present) && present.epoch !== seen.epoch) {
       seen = present;
       throw new Changed("It has restarted meanwhile, and is gone again.");

@@ -23,7 +23,7 @@ const ROWS = 20;
 const SORTS = ["instance", "status", "address", "zone", "member", "weight", "age"];
 // The zones that you see without scrolling their list.
 const IN_SIGHT = 4;
-// In milliseconds.  Numbers are polled, because a browser opens only six connections to a peer.
+// In milliseconds.
 const NUMBERS = 2000;
 const STEP = 10_000;
 const HOUR = 3_600_000;

@@ -2,11 +2,10 @@
 
 import { html } from "../vendor/htm-preact.js";
 import { link } from "../state/address.js";
-import { usePolled } from "../state/polled.js";
 import { mayWriteKey } from "../state/rights.js";
-import { editValue, pathOfKey, replaceValue } from "./key_actions.js";
+import { describeEnd, editValue, pathOfKey, readValue, replacing, swap, undo } from "./key_actions.js";
 import { useKeys } from "./keys.js";
-import { dated, useMesh } from "../parts/common.js";
+import { confirm, dated, useMesh } from "../parts/common.js";
 
 const PREFIX = "gossamer/traffic/";
 const FAILOVER = "gossamer/failover/";
@@ -28,14 +27,36 @@ export function brief({ value }) {
   return value.trim().split(/\s*\n\s*/).join(", ");
 }
 
-/** The rule `failover`, which has a key of its own. */
+/** The rule `failover`, which has a key of its own; without that, the namespace's default applies. */
 function Failover({ service }) {
-  const name = FAILOVER + service;
-  // Polled, since a browser opens only six connections to a peer.
-  const found = usePolled(`${pathOfKey(name)}?details`, 5000);
-  const latest = found?.items?.[0];
-  if (latest && hasRules(latest)) return html`<p>Across regions: <a href=${link("keys", name)}><code>${brief(latest)}</code></a></p>`;
-  return found && html`<p class="quiet small">Calls do not fail over to another region.</p>`;
+  const [own, inherited] = [service, service.replace(/[^/]*$/, "*")].map((name) => useKeys(pathOfKey(FAILOVER + name), "details").document);
+  const rule = own && (own.items[0] ?? inherited?.items[0]);
+  if (rule && hasRules(rule)) return html`<p>Across regions: <a href=${link("keys", rule.key)}><code>${brief(rule)}</code></a></p>`;
+  return (rule || (own && inherited)) && html`<p class="quiet small">Calls do not fail over to another region.</p>`;
+}
+
+/** As `gossamer traffic SERVICE none`, which ends the service's own failover rule too. */
+function removeRules(service, seen) {
+  const removeLocal = replacing(PREFIX + service, seen, () => NONE);
+  const act = async (fields) => {
+    const name = FAILOVER + service;
+    const failover = await readValue(name);
+    const local = await removeLocal(fields);
+    // Any other value there is a user's own.
+    if (!/failover\W*[=:]/i.test(failover?.value ?? "")) return local;
+    try {
+      const written = await swap(name, failover, NONE);
+      return { undo: () => local.undo().then(() => undo(name, written, failover)) };
+    } catch (error) {
+      return { ...local, outcome: `done, except for the failover rule. ${error.message}` };
+    }
+  };
+  confirm({
+    title: `Remove the traffic rules of ${service}`,
+    text: "Callers return to their own defaults. A canary and the service's own failover rule are removed too.",
+    verb: "Remove rules",
+    act,
+  });
 }
 
 export function Traffic({ service }) {
@@ -56,22 +77,18 @@ export function Traffic({ service }) {
       ${failover}
     </section>`;
   }
-  const removal = {
-    title: `Remove the traffic rules of ${service}`,
-    text: "Callers return to their own defaults, and any canary is removed.",
-    verb: "Remove rules",
-  };
   return html`<section class="card" aria-labelledby="traffic-title">
     <header>
       <h2 id="traffic-title">Traffic rules</h2>
       ${mayWriteKey(name) &&
       html`<div class="actions">
         <button class="small" onClick=${() => editValue(name, latest)}>Edit rules</button>
-        <button class="small" onClick=${() => replaceValue(name, latest, removal, () => NONE)}>Remove rules</button>
+        <button class="small" onClick=${() => removeRules(service, latest)}>Remove rules</button>
       </div>`}
     </header>
     <pre tabindex="0" aria-label="Traffic rules">${latest.value.trim()}</pre>
     <p class="small quiet">written by ${latest.by} at ${dated(latest.written_at)}</p>
+    ${describeEnd(latest) && html`<p class="notice">These rules end ${describeEnd(latest)}.</p>`}
     ${failover}
   </section>`;
 }

@@ -26,8 +26,8 @@ _URGENT = 7
 _ACCUSERS = 64
 # The share of a period in which probes start, as in gossip/membership/_probe_schedule.py.
 _PROBE_WINDOW = 0.4
-# Seconds from the end of a lifeline to the probe, as in gossip/membership/_lifelines.py.
-_RESPONDER_WAITS = 0.015
+# Seconds from the end of a lifeline to the first ping, as in gossip/membership/_lifelines.py.
+_RESPONDER_WAITS = 0.0
 _INITIATOR_WAITS = 0.05
 # Times that a process wakes until a kill is proven: the stream's end, the timer, two refusals, the
 # relay's request and refusal, and its report.

@@ -59,6 +59,25 @@ def test_all_know_of_a_kill_at_once(count):
         assert not mesh.events(MemberSuspected)
 
 
+@pytest.mark.parametrize("count", [3, 9, 24])
+def test_a_kill_waits_for_no_timer_and_one_peer_investigates_it(count):
+    for seed in range(4):
+        mesh, peers = settled(count, seed)
+        assert seconds_to_remove(mesh, peers[seed % count]) < 0.011
+        mesh.run_for(0.2)
+        assert total(mesh, "probes_unreachable") == 1
+
+
+def test_a_ping_that_the_dying_process_swallows_is_repeated():
+    mesh, peers = settled(9)
+    peers[0].pause()
+    for stream in [stream for peer in peers[1:] for stream in open_streams(peer)]:
+        if stream.end.remote[0] == peers[0].address[0]:
+            stream.broken("reset")
+    mesh.run_for(0.005)
+    assert seconds_to_remove(mesh, peers[0]) < 0.021
+
+
 def test_those_that_watched_a_killed_member_are_watched_again():
     mesh, peers = settled(9)
     for victim in peers[:-1]:

@@ -120,7 +120,7 @@ def test_halves_of_a_set_that_started_apart_become_one(seed: int) -> None:
 
 def test_an_operator_joins_a_mesh_where_a_member_seems_to_live() -> None:
     """The member's death is not detected yet, and a peer of the other mesh has its address."""
-    mesh = Mesh(3, trace=False)
+    mesh = Mesh(3, trace=False, lifelines=False)
     (gone, *production), staging = _grow(mesh, 5), _grow(mesh, 3)
     gone.crash()
     there = mesh.add(seeds=[staging[0].address], address=gone.address)

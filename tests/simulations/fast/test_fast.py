@@ -433,16 +433,16 @@ def test_lossy_curves_are_those_of_the_protocol() -> None:
 
 @pytest.mark.long
 def test_kills_are_found_as_by_the_protocol() -> None:
-    """Both models have a killed process removed everywhere after a few hundredths of a second."""
+    """Both models have a killed process removed everywhere within about a hundredth of a second."""
     rows = compare_detection(Case(name="", peers=32, is_kill=True), repeats=20)
     assert apart(rows, 0.10) == []
-    assert max(row.faithful for row in rows) < 0.05
+    assert max(row.faithful for row in rows) < 0.015
 
 
 @pytest.mark.parametrize(
     ("host", "settings", "least", "most"),
     [
-        (False, {}, 0.015, 0.05),
+        (False, {}, 0.002, 0.015),
         (False, {"lifelines": False}, 0.1, 1.0),
         (False, {"evidence": False}, 9.0, 15.0),
         (True, {}, 9.0, 15.0),

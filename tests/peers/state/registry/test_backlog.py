@@ -134,8 +134,8 @@ def test_the_instances_of_an_owner_that_dies_go_together() -> None:
     assert [len(registries.ids(peer, "orders")) for peer in others] == [3 * SLICE] * 2
     owner.crash()
     seen = set[int]()
-    for _ in range(2000):
-        mesh.run_for(0.01)
+    for seconds in [0.001] * 20 + [0.01] * 2000:
+        mesh.run_for(seconds)
         seen |= {len(registries.ids(peer, "orders")) for peer in others}
     assert seen == {0, 3 * SLICE}
 

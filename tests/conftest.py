@@ -22,6 +22,9 @@ sys.dont_write_bytecode = False
 # A developer's own `GOSSAMER_JOIN` would lead the peers of tests into a real mesh.
 for _setting in (*(each.name for each in fields(PeerConfig)), "config", "mesh_key"):
     os.environ.pop(variable_for(_setting), None)
+# Clients and calls by name follow the variables of the commands.
+for _option in ("namespace", "token", "token_file", "cacert", "cert", "key", "tls_server_name"):
+    os.environ.pop(variable_for(_option), None)
 
 # Collecting the tests makes millions of objects, and little garbage.
 gc.set_threshold(20_000)

@@ -42,4 +42,5 @@ from ._settings import (
     ConnectionSettings as ConnectionSettings,
     address_from_env as address_from_env,
     credentials_from_env as credentials_from_env,
+    server_name_from_env as server_name_from_env,
 )

@@ -26,6 +26,11 @@ def address_from_env() -> str:
     return os.environ.get("GOSSAMER_HTTP") or DEFAULT_HTTP
 
 
+def server_name_from_env() -> str | None:
+    """Return the name that the environment expects in the peer's certificate."""
+    return os.environ.get("GOSSAMER_TLS_SERVER_NAME") or None
+
+
 def credentials_from_env(
     token_file: str | None = None,
     cacert: str | None = None,

@@ -12,6 +12,7 @@ from real.namespaces import needs_namespaces
 from real.needed import needs
 from real.processes import START_LIMIT, eventually, meanwhile
 from real.shells import shell_on
+from samples.certificates import identity
 
 pytestmark = [*needs_namespaces(), needs("curl", "node"), pytest.mark.long, pytest.mark.extras]
 
@@ -90,3 +91,25 @@ def test_a_release_fails_no_call_and_calls_survive_a_dead_host(lab):
     await_calls(loop, new, 5)
     assert results(loop).count("FAIL") <= 2
     user.follow(forget)
+
+
+def test_with_tokens_and_tls_the_programs_need_only_a_variable(lab):
+    keygen, _, _, start, *_ = code_blocks(PAGE, "")
+    host = hosts_of_the_page(lab)[0]
+    for name, program in {**named_files(PAGE), "shop.mjs": code_blocks(PAGE, "js")[0]}.items():
+        (host.directory / name).write_text(program)
+    (host.directory / "web-1.pem").touch(0o600)
+    (host.directory / "web-1.pem").write_bytes(identity("web-1", identity("ca")).pem)
+    user, services = shell_on(lab, host, "user"), shell_on(lab, host, "services")
+    user.run(f"{keygen}\numask 077; gossamer tokengen ops all > token")
+    shell_on(lab, host, "peer").type(
+        "gossamer run --key-file mesh.key --http 0.0.0.0:8761 --http-token-file tokens.toml"
+        " --http-cert web-1.pem --http-key web-1.pem"
+    )
+    services.run("export GOSSAMER_TOKEN_FILE=token; gossamer ready --wait 60s")
+    services.type(start)
+    user.follow("$ curl -s http://10.0.0.7:3000/\nshop v1 -> orders v1")
+
+    services.type("kill $shop; wait $shop; export GOSSAMER_NAMESPACE=staging")
+    services.type(start.splitlines()[-1])
+    user.follow("$ curl -s http://10.0.0.7:3000/\nError: no instance of orders responds")

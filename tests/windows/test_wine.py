@@ -148,7 +148,7 @@ def windows(scripts, tmp_path):
 
 def test_a_users_tests_pass(windows):
     shutil.copy(Path(__file__).with_name("user_tests.py"), _DRIVE)
-    assert " passed" in windows.run("python -m pytest user_tests.py")
+    assert " passed" in windows.run("python -m pytest -o gossamer_offline=false user_tests.py")
 
 
 def test_the_readmes_programs_lose_no_call_beside_a_linux_peer(windows):

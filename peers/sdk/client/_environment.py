@@ -1,22 +1,56 @@
-"""The arguments of the `from_env` constructors, from the variables that commands read."""
+"""How `attach` and the clients reach their peers: by arguments, or by the variables of commands.
 
-from typing import Any
+The two never mix, so that a token is sent only to the address that it came with.
+"""
 
-from gossamer.peers.api_client import address_from_env, credentials_from_env
+from collections.abc import Iterable
+from os import PathLike
+from typing import NamedTuple
+
+from gossamer.peers.api_client import address_from_env, credentials_from_env, server_name_from_env
+from gossamer.peers.inputs import Credentials, clean_token
 from gossamer.peers.model import BadInput
+from gossamer.peers.runtime.offline import is_offline
 
 from ._failover import PeerFailover
 
+type StrPath = str | PathLike[str]
 
-def arguments_from_env() -> tuple[dict[str, Any], str | None]:
-    """Return the arguments and the token file; raises `BadInput` that names a variable or file."""
-    peers = address_from_env()
+
+class Destination(NamedTuple):
+    """The peers of a program, and what it needs to connect to them."""
+
+    peers: PeerFailover
+    credentials: Credentials
+    server_name: str | None = None
+    """The name that their certificates must have, if not the host of the address."""
+
+
+def read_destination(
+    peers: str | Iterable[str] | None,
+    token: str | None,
+    ca: StrPath | None,
+    certificate: StrPath | None,
+    key: StrPath | None,
+) -> Destination:
+    """Return what the arguments say, or without any, the variables; raises `BadInput`."""
+    # A client ignores the offline switch, so a test would write to the mesh of its shell.
+    if all(given is None for given in (peers, token, ca, certificate, key)) and not is_offline():
+        return destination_from_env()
+    servers = PeerFailover(peers)
     try:
-        PeerFailover(peers)
-        arguments = {"peers": peers, **credentials_from_env()._asdict()}
+        token = None if token is None else clean_token(token)
+    except ValueError as error:
+        raise BadInput("token", f"token {error}") from None
+    return Destination(servers, Credentials(token, ca, certificate, key))
+
+
+def destination_from_env() -> Destination:
+    """Return what the variables say; raises `BadInput` that names a variable or file."""
+    try:
+        servers = PeerFailover(address_from_env())
+        return Destination(servers, credentials_from_env(), server_name_from_env())
     except BadInput as error:
         raise BadInput("peers", f"GOSSAMER_HTTP: {error}") from None
     except ValueError as error:
         raise BadInput("token", str(error)) from None
-    token_file = arguments.pop("token_file")
-    return arguments, token_file

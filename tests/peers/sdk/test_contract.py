@@ -26,7 +26,7 @@ from gossamer import (
     open_peer,
     run_in_thread,
 )
-from gossamer.client import AsyncClient, AttachedPeer, Client, attach
+from gossamer.client import AsyncClient, Client, attach
 from gossamer.peers import format_address
 from gossamer.peers.model.api import DIFFERENCES
 from gossamer.peers.sdk.loops import running_loop, sleep
@@ -350,18 +350,6 @@ def test_an_async_check_of_a_view_runs_on_the_callers_loop(address, style):
             assert await program.wait_for("orders", timeout=20)
 
     run(style, main)
-
-
-def test_only_from_env_reads_the_environment(peer, address, monkeypatch):
-    monkeypatch.setenv("GOSSAMER_HTTP", address)
-    for kind in (Client, AttachedPeer):
-        with kind.from_env() as handle:
-            assert handle.info().name == peer.name
-    with Client() as unused:
-        assert unused._peers.configured[0].written == "127.0.0.1:8761"
-    monkeypatch.setenv("GOSSAMER_HTTP", "no port")
-    with pytest.raises(BadInput, match="GOSSAMER_HTTP"):
-        AsyncClient.from_env()
 
 
 @pytest.mark.parametrize("is_remote", [False, True])

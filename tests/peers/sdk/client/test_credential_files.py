@@ -15,7 +15,7 @@ from real.processes import eventually, throughout
 from samples.certificates import identity
 
 from gossamer import GossamerError, PeerConfig, run_in_thread
-from gossamer.client import AsyncClient, AttachedPeer, Client
+from gossamer.client import AsyncClient, AttachedPeer, Client, attach
 
 pytestmark = [pytest.mark.sockets, pytest.mark.extras]
 
@@ -62,9 +62,8 @@ def connect(request):
 
     def connect():
         if request.param in ("attach", "Client"):
-            kind = Client if request.param == "Client" else AttachedPeer
-            return stack.enter_context(kind.from_env()).info
-        client, runner = AsyncClient.from_env(), stack.enter_context(asyncio.Runner())
+            return stack.enter_context(Client() if request.param == "Client" else attach()).info
+        client, runner = AsyncClient(), stack.enter_context(asyncio.Runner())
         run = trio.run if request.param == "trio" else lambda method: runner.run(method())
         stack.callback(run, client.aclose)
         return lambda: run(client.info)
@@ -98,6 +97,22 @@ def test_a_client_takes_new_files_and_keeps_the_last_good_ones(config, connect, 
     with run_in_thread(config):
         eventually(lambda: succeeds(send), LIMIT)
     assert caplog.text.count("stays in use") == 7
+
+
+def test_a_client_expects_the_name_that_commands_expect(config, connect, monkeypatch):
+    write("peer.pem", identity("web-1", ca := identity("second")).pem)
+    write("client.pem", identity("orders", ca).pem)
+    write("ca.pem", ca.public)
+    with run_in_thread(config) as peer:
+        monkeypatch.setenv("GOSSAMER_TLS_SERVER_NAME", "web-1")
+        assert connect()().name == peer.name
+        with attach() as program:
+            attach_as_keeper, arguments = program._how_attached()
+        monkeypatch.setenv("GOSSAMER_TLS_SERVER_NAME", "web-2")
+        with attach_as_keeper(**arguments) as keeper:
+            assert keeper.info().name == peer.name
+        with pytest.raises(GossamerError, match="web-2"):
+            connect()()
 
 
 def test_an_async_client_connects_while_the_applications_threads_are_busy(config):

@@ -59,7 +59,9 @@ def run(folder: Path, suite: str, *options: str) -> str:
 
 def test_a_suite_without_any_loop_has_the_fixture(tmp_path: Path) -> None:
     """The fixture needs no plugin for trio, and no settings."""
-    assert "2 passed" in run(tmp_path, SUITE)
+    output = run(tmp_path, SUITE)
+    assert "2 passed" in output
+    assert "offline" not in output  # the default has changed nothing
 
 
 def test_a_test_on_trio_runs_in_virtual_time(tmp_path: Path) -> None:
@@ -123,6 +125,6 @@ def test_served(gossamer_mesh):
     assert gossamer_mesh.peers[0].lookup("orders")[0].owner == "peer-1"
     assert not has_real_peer()
 """
-    assert "1 passed" in run(tmp_path, suite)
+    assert "1 passed" in run(tmp_path, suite, "-o", "gossamer_offline=false")
     suite = "from orders import has_real_peer\ndef test_plain(): assert has_real_peer()"
-    assert "1 passed" in run(tmp_path, suite)
+    assert "1 passed" in run(tmp_path, suite, "-o", "gossamer_offline=false")

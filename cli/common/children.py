@@ -9,10 +9,13 @@ from typing import NamedTuple
 
 # Signals that end most commands.
 ENDING = frozenset({signal.SIGINT, signal.SIGTERM})
-PASSED_ON = frozenset({*ENDING, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2})
+PASSED_ON = frozenset(
+    {*ENDING, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH}
+)
 BLOCKED = frozenset({*PASSED_ON, signal.SIGCHLD})
 # SI_KERNEL: Linux sets this code for signals that come from a key of the terminal.
 _FROM_KERNEL = 0x80
+_OF_TERMINAL = frozenset({signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH})
 # Seconds between two looks on systems without `sigtimedwait`.
 _LOOK = 0.02
 
@@ -22,7 +25,7 @@ class ProcessSignal(NamedTuple):
 
     number: int
     from_terminal: bool
-    """Whether it comes from a key of the terminal, which sends it to the command too."""
+    """Whether it comes from the terminal, which sends it to the command too."""
 
 
 def wait_for_signal(
@@ -52,7 +55,7 @@ def _look(wanted: frozenset[signal.Signals], ends_at: float | None) -> ProcessSi
         is_in_front = os.tcgetpgrp(0) == os.getpgrp()
     except OSError:
         is_in_front = False
-    return ProcessSignal(number, is_in_front and number in {signal.SIGINT, signal.SIGQUIT})
+    return ProcessSignal(number, is_in_front and number in _OF_TERMINAL)
 
 
 class ChildExit(NamedTuple):

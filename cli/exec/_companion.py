@@ -26,7 +26,7 @@ from gossamer.peers.sdk.contrib.options import HelperOptions
 
 from ._needed_services import InstanceAddress, variables
 from ._process_tree import kill_orphan
-from ._server_address import Relocatable, follow_server, wait_for_port
+from ._server_address import Relocatable, follow_server, wait_for_closed_port, wait_for_port
 from ._specs import CommandSpec
 
 if TYPE_CHECKING:
@@ -121,6 +121,10 @@ class CommandHome(Relocatable, Protocol):
         """Make the instance `UP`, or start its health check: the command runs."""
         ...
 
+    async def mark_down(self, output: str) -> None:
+        """Make an instance without a check `DOWN`, until `mark_running`."""
+        ...
+
     async def drain(self) -> None:
         """Take the instance out of service; wait until all peers know it, or `grace` is over."""
         ...
@@ -205,15 +209,19 @@ async def _follow_orders(
 
 
 async def keep_listed(home: CommandHome, spec: CommandSpec) -> None:
-    """Let the instance get calls once its check passes, or without one, once its port is open."""
+    """Let the instance get calls once its check passes, or without one, while its port is open."""
     await home.await_registration()
     async with trio.open_nursery() as nursery:
         if spec.check:
             await home.mark_running()
         nursery.start_soon(follow_server, home, spec)
-        if not spec.check:
-            await wait_for_port(home, spec)
+        while not spec.check:
+            is_visible = await wait_for_port(home, spec)
             await home.mark_running()
+            if not is_visible:
+                break
+            await wait_for_closed_port(home, spec)
+            await home.mark_down("its port is closed")
 
 
 async def drain(home: CommandHome, spec: CommandSpec) -> float:

@@ -41,6 +41,8 @@ class CommandSpec:
     """The Envoy beside the command; it needs a new peer."""
     wait_for_calls: float = 0.0
     """Seconds that calls may take after the drain, before the command gets its signal."""
+    stop_signal: int | None = None
+    """The signal that the command gets after a drain; None means the one that began the drain."""
 
     @property
     def ports(self) -> set[int]:

@@ -38,7 +38,18 @@ HISTORIES = [
     f"{DRAINING}, 2 error > note, 7 wait > TERM command, 8 drained, {ENDED}",
     f"{DRAINING}, 2 INT > INT command, 3 drained, {ENDED}",
     f"{DRAINING}, 2 ^INT, 3 drained, {ENDED}",
+    f"0 WINCH, 0 ^WINCH, {STARTED}, 1 WINCH > WINCH command, 2 ^WINCH, {ENDED}",
+    f"{STARTED}, 1 QUIT > QUIT command, {ENDED}",
 ]
+HISTORIES_WITH_STOP_SIGNAL = {
+    f"{STARTED}, 1 QUIT > drain, 4 drained > QUIT command, {ENDED}": signal.SIGQUIT,
+    f"{STARTED}, 1 ^QUIT > drain, 4 drained, {ENDED}": signal.SIGQUIT,
+    f"{DRAINING}, 4 drained > QUIT command, 5 TERM > TERM command, {ENDED}": signal.SIGQUIT,
+    f"{STARTED}, 1 USR1 > drain, 2 USR1 > USR1 command, 4 drained, {ENDED}": signal.SIGUSR1,
+    f"{STARTED}, 1 command=1 > close, 2 USR1 > KILL companion > exit 1": signal.SIGUSR1,
+    f"{STARTED}, 1 ^WINCH, 2 WINCH > drain, 5 drained > WINCH command, {ENDED}": signal.SIGWINCH,
+    "1 ^WINCH, 2 WINCH > ended > close, 3 companion=0 > exit 156": signal.SIGWINCH,
+}
 LOST = f"{STARTED}, 1 companion=137 > note > TERM command"
 FINISHING = f"{STARTED}, 1 command=1 > finish"
 HISTORIES_WITH_ENVOY = [
@@ -120,7 +131,9 @@ class Host:
         self.act("close")
 
 
-@pytest.mark.parametrize("history", HISTORIES + HISTORIES_WITH_ENVOY)
+@pytest.mark.parametrize(
+    "history", [*HISTORIES, *HISTORIES_WITH_ENVOY, *HISTORIES_WITH_STOP_SIGNAL]
+)
 def test_the_supervisor_follows_the_history(history, monkeypatch):
     host = Host(history)
     for name in ("wait_for_signal", "reap_children", "start"):
@@ -132,6 +145,7 @@ def test_the_supervisor_follows_the_history(history, monkeypatch):
     monkeypatch.delenv("NOTIFY_SOCKET", raising=False)
     proxy = SimpleNamespace(drain_timeout=30) if history in HISTORIES_WITH_ENVOY else None
     spec = SimpleNamespace(command=("server",), service="orders", grace=5, proxy=proxy)
+    spec.stop_signal = HISTORIES_WITH_STOP_SIGNAL.get(history)
     no_sockets = SimpleNamespace(close=lambda: None)
     supervisor = _supervisor._CommandSupervisor(spec, host, PIDS["companion"], no_sockets)
     try:

@@ -42,7 +42,7 @@ def real_peers(monkeypatch):
     monkeypatch.setattr(
         server_peer, "start_own_peer", lambda *args: peers.append(start(*args)) or peers[-1]
     )
-    monkeypatch.setattr("gossamer.pytest_plugin._run", SimpleNamespace(expects_mesh=True))
+    monkeypatch.setattr("gossamer.pytest_plugin._run.expects_mesh", True)
     monkeypatch.setattr(django.peer, "_peers", _UnconfiguredPeers())
     yield peers
     for held in list(held_starts._held):

@@ -1,39 +1,93 @@
-"""The ranking for clients that see only a status, as those of Eureka and Nacos do.
+"""The result of `share_calls` for clients that see only a status or an order.
 
-A front shows them a last resort as down. It adds the reason to the metadata, so that every peer
-recognizes the document if a client sends it back, and stores neither that status nor the reason.
+A last resort is an instance that is `UP`, but gets no calls. It must never look broken or absent:
+cleanup jobs would deregister it, and probes would restart it.
+
+The fronts of Eureka and Nacos add the reason to the metadata, so that every peer recognizes the
+document if a client sends it back, and stores neither the shown status nor the reason.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import Final
 
-from gossamer.peers.inputs.ranking import ABSENT, FAILING, SUSPECT, UNVERIFIED, serving_tiers
+from gossamer.peers.inputs.ranking import FAILING, SUSPECT, UNVERIFIED, call_tier_of, rank_of
 
 from ._instance import Instance
+from ._shares import share_calls
+from ._traffic_rules import Canary, Traffic
 
 LAST_RESORT: Final = "gossamer.last-resort"
 """The key in the metadata."""
+WEIGHT_0: Final = "weight-0"
+"""The reason for a healthy instance without a weight."""
 
-_REASONS = {SUSPECT: "suspect", FAILING: "failing", UNVERIFIED: "unverified"}
+_REASONS = frozendict({SUSPECT: "suspect", FAILING: "failing", UNVERIFIED: "unverified"})
+
+
+def canary_of(rules: Iterable[Traffic | None]) -> Canary | None:
+    """Return the canary in the rules of a service, or the first in those of its spellings."""
+    return next((each.canary for each in rules if each is not None and each.canary), None)
+
+
+def may_have_last_resorts(instances: Iterable[Instance], canary: Canary | None) -> bool:
+    """Return False if all instances surely get calls, as is usual; this is cheap."""
+    return (canary is not None and canary.percent in {0, 100}) or any(map(rank_of, instances))
 
 
 def last_resorts(
-    instances: Iterable[Instance], is_callable: Callable[[Instance], bool] = lambda _: True
+    instances: Sequence[Instance],
+    canary: Canary | None,
+    subsets: Iterable[Sequence[Instance]] = (),
+    *,
+    is_cached: bool = False,
 ) -> dict[str, str]:
-    """Return the ids of the `UP` instances that rank behind a callable one, with the reasons."""
-    up = [instance for instance in instances if instance.status == "UP" and instance.port]
-    tiers = serving_tiers(up)
-    if not any(tiers):
+    """Return the reason for each last resort, by its id.
+
+    Some clients choose only from one of the `subsets`, such as the instances with a route. What
+    gets calls there is no last resort, so that none of them loses its last instance.
+
+    With `is_cached`, neither is an instance that only awaits another owner: clients that keep a
+    list for a minute would overload the first one that moves.
+    """
+    if not may_have_last_resorts(instances, canary):
         return {}
-    ranked = list(zip(up, tiers, strict=True))
-    best = min((tier for instance, tier in ranked if is_callable(instance)), default=ABSENT)
+    lists = [instances, *subsets]
+    if is_cached and any(map(_may_change_owner, instances)):
+        lists += [[_with_new_owner(instance) for instance in listed] for listed in lists]
+    called = {instance.id for listed in lists for instance in _called(listed, canary)}
     return {
-        instance.id: _REASONS[tier]
-        for instance, tier in ranked
-        if tier > best and not _may_change_owner(instance)
+        instance.id: _reason(instance)
+        for instance in instances
+        if instance.id not in called and _is_candidate(instance)
     }
 
 
+def last_resorts_in(instances: Sequence[Instance], canary: Canary | None) -> list[bool]:
+    """Return whether each instance is a last resort; those of several regions may share an id."""
+    called = set(map(id, _called(instances, canary)))
+    return [id(instance) not in called and _is_candidate(instance) for instance in instances]
+
+
+def _called(instances: Sequence[Instance], canary: Canary | None) -> list[Instance]:
+    shares = share_calls([*filter(_is_candidate, instances)], canary, lambda instance: instance)
+    return [instance for _, version in shares for instance in version]
+
+
+def _is_candidate(instance: Instance) -> bool:
+    return instance.status == "UP" and instance.routed
+
+
+def _reason(instance: Instance) -> str:
+    return _REASONS.get(call_tier_of(instance), "no-share" if instance.weight else WEIGHT_0)
+
+
 def _may_change_owner(instance: Instance) -> bool:
-    # These clients cache a list for up to a minute, so they would overload the first that moves.
-    return instance.handover is not None or (instance.permanent and not instance.failing)
+    is_movable = instance.handover is not None or (instance.permanent and not instance.failing)
+    return is_movable and call_tier_of(instance) in _REASONS
+
+
+def _with_new_owner(instance: Instance) -> Instance:
+    if not _may_change_owner(instance):
+        return instance
+    return replace(instance, verified=True, suspect=False, failing=False)

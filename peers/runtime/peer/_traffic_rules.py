@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 from functools import lru_cache
 
@@ -28,10 +29,10 @@ class TrafficRules(dict[str, Traffic]):
     A service whose rules were undone has an entry without rules.
     """
 
-    def __init__(self, peer: str, store: KeyValueStore) -> None:
-        """The store must have no keys yet."""
+    def __init__(self, peer: str, store: KeyValueStore, on_canary: Callable[[str], None]) -> None:
+        """The store must have no keys yet; `on_canary` gets each service whose canary changes."""
         super().__init__()
-        self._peer, self._store = peer, store
+        self._peer, self._store, self._on_canary = peer, store, on_canary
         self._with_failover_key: set[str] = set()
         for prefix in RULE_KEYS:
             store.subscribe(prefix, self._on_change)
@@ -44,6 +45,13 @@ class TrafficRules(dict[str, Traffic]):
         return _with_failover(own, default.failover)
 
     def _on_change(self, key: str) -> None:
+        service = ruled_service(key)
+        before = self.get(service, Traffic()).canary
+        self._apply(key)
+        if self.get(service, Traffic()).canary != before:
+            self._on_canary(service)
+
+    def _apply(self, key: str) -> None:
         store = self._store
         service, found = ruled_service(key), store.get(key)
         if store.get(FAILOVER_KEYS + service) is None:

@@ -13,26 +13,36 @@ from virtual.resolvers import open_resolver
 STATUS_ONLY = ("eureka", "nacos")
 
 
+def traefik_calls(entry):
+    """Judge an entry as Traefik does: by `AggregatedStatus` of Consul's client for Go."""
+    return not any(
+        check["Status"] == "critical"
+        or check["CheckID"].startswith(("_node_maintenance", "_service_maintenance:"))
+        for check in entry["Checks"]
+    )
+
+
 class Interfaces:
     """Clients of one peer, whose fronts keep their caches between requests."""
 
     def __init__(self, peer, lab, nacos_client, consul_client):
         self.peer = peer
         self.nacos = nacos_client
-        self._consul = consul_client
-        self._lab = lab
-        self._resolver = open_resolver(peer)
+        self.consul = consul_client
+        self.lab = lab
+        self.resolver = open_resolver(peer)
 
     @property
     def eureka(self):
-        return eureka.Client(self._lab.connect())
+        return eureka.Client(self.lab.connect())
 
     async def offers(self, service):
         """Return the IP addresses that get calls, by interface."""
-        passing = await self._consul.another().read(f"health/service/{service}?passing")
+        passing = await self.consul.another().read(f"health/service/{service}?passing")
+        plain = await self.consul.another().read(f"health/service/{service}")
         documents = (await self.eureka.instances(f"/vips/{service}")).values()
         hosts = await self.nacos.reconnected().hosts(service)
-        message = await self._resolver.ask(f"{service}.service.gossamer", host=None)
+        message = await self.resolver.ask(f"{service}.service.gossamer", host=None)
         listed = self.peer.lookup(service, all=True)
         gateway = Pools(trusting=True)
         gateway.store_lookup(Lookup.from_json(listed.to_json()))
@@ -41,6 +51,7 @@ class Interfaces:
             "choose": {self.peer.choose(service, policy="round-robin").ip for _ in calls},
             "dns": {str(record) for records in message.answer for record in records},
             "consul": {entry["Service"]["Address"] for entry in passing},
+            "traefik": {entry["Service"]["Address"] for entry in plain if traefik_calls(entry)},
             "gateway": {instance.ip for instance in gateway.lookup(service)},
             "eureka": {document["ipAddr"] for document in documents if document["status"] == "UP"},
             "nacos": {ip for ip, host in hosts.items() if host["healthy"]},

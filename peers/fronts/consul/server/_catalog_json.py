@@ -19,15 +19,16 @@ from zlib import crc32
 
 import trio
 
-from gossamer.peers.inputs.ranking import FAILING, call_tier_of, keep_best_tier
-from gossamer.peers.model import Instance, full_name, split_name
+from gossamer.peers.model import Canary, Instance, full_name, split_name
 from gossamer.peers.model.api import Reading
+from gossamer.peers.model.last_resorts import canary_of, may_have_last_resorts
 from gossamer.peers.system.http import HttpError, ResponseCache, encode_json
 
 from ._documents import (
-    UNREACHABLE,
     Node,
     show_checks,
+    show_entry,
+    show_health,
     show_in_catalog,
     show_own,
     show_service,
@@ -35,6 +36,7 @@ from ._documents import (
 )
 from ._filter import CHECK, ENTRY, IN_CATALOG, NODE, SERVICE, Predicate, read_filter
 from ._indexes import Indexes, Version
+from ._last_resorts import as_last_resort, find_last_resorts
 from ._local_id_index import IdIndex
 from ._mapping import Document, is_from_client
 from ._nodes import Nodes
@@ -411,32 +413,63 @@ class ListCache:
             found_all.append([server_instance(self._registry, self._nodes.own)])
         if question.shows_lost:
             found_all.append(self._nodes.lost(services[0], exact=question.service is None))
-        instances: Iterable[Instance] = chain.from_iterable(found_all)
-        if question.passing and question.kind == "health/service":
-            yield from self._of_best_tier(instances, question, fits)
-            return
+        instances = [*chain.from_iterable(found_all)]
+        if question.kind.startswith("health"):
+            canary = canary_of(map(self._registry.traffic, services))
+            if may_have_last_resorts(instances, canary):
+                yield from self._with_last_resorts(instances, canary, question, fits)
+                return
         for instance in instances:
-            yield from self._show_or_set_aside(instance, question, fits) or (None,)
+            yield from self._or_set_aside(self._show, instance, question, fits) or (None,)
 
-    # Clients call whatever passes, so they get doubtful instances only as a last resort.
-    def _of_best_tier(
-        self, instances: Iterable[Instance], question: ListQuery, fits: Predicate
+    def _with_last_resorts(
+        self,
+        instances: Sequence[Instance],
+        canary: Canary | None,
+        question: ListQuery,
+        fits: Predicate,
     ) -> Iterator[ListItem | None]:
-        matches: list[tuple[Instance, Sequence[ListItem]]] = []
-        for instance in sorted(instances, key=call_tier_of):
-            if matches and call_tier_of(instance) > max(FAILING, call_tier_of(matches[0][0])):
-                break
-            if items := self._show_or_set_aside(instance, question, fits):
-                matches.append((instance, items))
+        """Yield the items of a health list; each entry is built once, and kept until all are."""
+        entries: list[tuple[Instance, Document]] = []
+        for instance in instances:
+            entries += self._or_set_aside(self._candidate, instance, question, fits)
             yield None
-        for _, items in keep_best_tier(matches, lambda match: match[0]):
-            yield from items
+        # Routers that go by tags never send `passing`.
+        reasons = find_last_resorts(entries, canary, by_route=not question.passing)
+        for instance, built in entries:
+            entry, reason = built, reasons.get(instance.id)
+            if reason is not None:
+                entry = {**built, "Checks": as_last_resort(built["Checks"], reason)}
+            if question.kind != "health/service":
+                own = [check for check in entry["Checks"] if check["ServiceID"]]
+                yield from _items_of_checks(own, question, fits) or (None,)
+            else:
+                is_listed = _passes(entry, question) and (reason is None or fits(entry))
+                yield ListItem(None, entry) if is_listed else None
 
-    def _show_or_set_aside(
+    def _candidate(
         self, instance: Instance, question: ListQuery, fits: Predicate
-    ) -> Sequence[ListItem]:
+    ) -> Sequence[tuple[Instance, Document]]:
+        """Return an instance with its entry, if the reader of a health list may choose it."""
+        node = self._nodes.of(instance)
+        if not _is_selected(instance, node, question):
+            return ()
+        # These lists show the check of a dead node as critical, even while lookups show it.
+        is_lost = question.kind in OF_NODES or self._nodes.is_lost(instance)
+        if question.kind != "health/service":  # its filter selects checks, not instances
+            return ((instance, {"Checks": show_health(instance, node, is_lost=is_lost)}),)
+        entry = show_entry(instance, node, is_lost=is_lost)
+        return ((instance, entry),) if fits(entry) else ()
+
+    def _or_set_aside[T](
+        self,
+        show: Callable[[Instance, ListQuery, Predicate], Sequence[T]],
+        instance: Instance,
+        question: ListQuery,
+        fits: Predicate,
+    ) -> Sequence[T]:
         try:
-            return self._show(instance, question, fits)
+            return show(instance, question, fits)
         except HttpError:
             raise  # about the filter
         except Exception as error:  # noqa: BLE001 - one instance must not hide the others
@@ -458,14 +491,8 @@ class ListCache:
         if question.kind.startswith("agent"):
             return self._show_own(self._nodes.as_defined_here(instance), question.kind, fits)
         kind, node = question.kind, self._nodes.of(instance)
-        if not _has_meta(node, question) or (
-            kind in _OF_NODE and node.name.lower() != question.name.lower()
-        ):
-            return ()
-        if question.of_proxies and not _leads_to(show_service(instance, node), question.name):
-            return ()
-        own = {each.lower() for each in tags_of(instance)} if question.tags else set()
-        if not own.issuperset(question.tags):
+        is_elsewhere = kind in _OF_NODE and node.name.lower() != question.name.lower()
+        if is_elsewhere or not _is_selected(instance, node, question):
             return ()
         if kind in _SERVICES_OF_NODE:
             shown = show_service(instance, node)
@@ -477,23 +504,28 @@ class ListCache:
             shown = show_in_catalog(instance, node)
             return (ListItem(None, shown),) if fits(shown) else ()
         if kind != "health/service":
-            checks = show_checks(instance, node.name)
-            return [ListItem(None, each) for each in checks if _fits(each, question, fits)]
+            return _items_of_checks(show_checks(instance, node.name), question, fits)
         entry = show_entry(instance, node, is_lost=self._nodes.is_lost(instance))
-        if question.passing and any(each["Status"] != "passing" for each in entry["Checks"]):
-            return ()
-        return (ListItem(None, entry),) if fits(entry) else ()
+        return (ListItem(None, entry),) if _passes(entry, question) and fits(entry) else ()
 
 
-def show_entry(instance: Instance, node: Node, *, is_lost: bool) -> Document:
-    """Return an instance with its node and all their checks."""
-    # Lookups show an instance of a dead peer only as long as it is to be called.
-    # The instances of a peer in maintenance have checks that say so.
-    alive = [each if is_lost else {**each, "Status": "passing"} for each in node.checks[:1]]
-    if not instance.verified:
-        alive = [{**check, "Output": UNREACHABLE} for check in alive]
-    checks = [*alive, *node.own_checks, *show_checks(instance, node.name)]
-    return {"Node": node.document, "Service": show_service(instance, node), "Checks": checks}
+def _is_selected(instance: Instance, node: Node, question: ListQuery) -> bool:
+    """Whether an instance meets the conditions of a request, other than its filter."""
+    if not _has_meta(node, question):
+        return False
+    if question.of_proxies and not _leads_to(show_service(instance, node), question.name):
+        return False
+    return not question.tags or {tag.lower() for tag in tags_of(instance)}.issuperset(question.tags)
+
+
+def _passes(entry: Document, question: ListQuery) -> bool:
+    return not question.passing or all(check["Status"] == "passing" for check in entry["Checks"])
+
+
+def _items_of_checks(
+    checks: Iterable[Document], question: ListQuery, fits: Predicate
+) -> list[ListItem]:
+    return [ListItem(None, check) for check in checks if _fits(check, question, fits)]
 
 
 def _seniority(instance: Instance) -> tuple[bool, float]:

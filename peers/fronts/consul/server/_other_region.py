@@ -112,6 +112,9 @@ class _Exports:
             else:
                 yield replace(each, status="DOWN", own_status="DOWN", output=_NOT_ROUTED)
 
+    def traffic(self, _: str) -> None:
+        return None
+
     def watch_names(self) -> NameWatch:
         self.watches.append(self._registry.watch_names(region=self.region))
         return self.watches[-1]

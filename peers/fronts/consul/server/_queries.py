@@ -1,18 +1,18 @@
 """Prepared queries: each service has one with its name, which follows the rule `failover`.
 
-The answer has the instances of the best rank that can be called, in random order.
+The answer has the instances that get calls, in random order.
 """
 
 from collections.abc import Sequence
 from random import sample
 
-from gossamer.peers.inputs.ranking import keep_serving
-from gossamer.peers.model import FAILOVER, NEAREST, Instance, Traffic, full_name
+from gossamer.peers.model import FAILOVER, NEAREST, Instance, Traffic, full_name, share_calls
+from gossamer.peers.model.last_resorts import canary_of
 from gossamer.peers.system.http import HttpError, Request, Response, current_caller, encode_json
 
 from ._catalog import check_joined, show_index
-from ._catalog_json import show_entry
 from ._datacenters import Datacenters, datacenter_of
+from ._documents import show_entry
 from ._nodes import Nodes, OwnRegistry
 from ._requests import Steps, read_query
 
@@ -36,7 +36,8 @@ def execute(registry: OwnRegistry, own: Nodes, others: Datacenters, request: Req
     while nodes.refresh(1):
         yield
     nodes.renew()
-    found = keep_serving(found, lambda instance: instance)
+    shares = share_calls(found, canary_of([registry.traffic(service)]), lambda instance: instance)
+    found = [instance for _, version in shares for instance in version]
     found = sample(found, len(found))
     near = query.get("near", "")
     if near == "_ip":  # the node of the client

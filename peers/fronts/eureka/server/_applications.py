@@ -25,7 +25,7 @@ from gossamer.peers.fronts.eureka.codec import INT_MOST, is_listed, vip_addresse
 from gossamer.peers.fronts.eureka.codec.encodings import Action, Form
 from gossamer.peers.model import Instance, NotFound, Unavailable
 from gossamer.peers.model.api import Catalog, unguarded
-from gossamer.peers.model.last_resorts import LAST_RESORT
+from gossamer.peers.model.last_resorts import LAST_RESORT, canary_of
 
 from ._last_resorts import LastResorts
 
@@ -263,7 +263,8 @@ class Applications:
             found |= {each.id: each for each in instances}
         if not names:
             del self._names[app]
-        return self._last_resorts.rank(app, found)
+        canary = canary_of(map(self._catalog.traffic, sorted(names)))
+        return self._last_resorts.rank(app, found, canary)
 
     def _cache(self, instance: Instance, action: Action, ended_at: float = 0.0) -> CachedInstance:
         return CachedInstance(instance, action, ended_at)

@@ -1,10 +1,13 @@
-"""Shows last resorts as `DOWN`, since Eureka's clients call every instance that is `UP`."""
+"""Shows last resorts as `UNKNOWN`, since Eureka's clients call every instance that is `UP`.
+
+Spring would copy its own `DOWN` into `/actuator/health`, so that probes restart the instance.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace
 
 from gossamer.peers.fronts.eureka.codec import vip_addresses
-from gossamer.peers.model import Instance
+from gossamer.peers.model import Canary, Instance
 from gossamer.peers.model.last_resorts import LAST_RESORT, last_resorts
 
 
@@ -12,15 +15,16 @@ class LastResorts:
     """Applies the ranking; an instance stays the same object until it changes."""
 
     def __init__(self) -> None:
-        # By application and region, and then by id: an instance, and its copy that is `DOWN`.
+        # By application and region, and then by id: an instance, and its copy that is `UNKNOWN`.
         self._copies: dict[tuple[str, str], dict[str, tuple[Instance, Instance]]] = {}
 
     def rank(
-        self, app: str, instances: dict[str, Instance], region: str = ""
+        self, app: str, instances: dict[str, Instance], canary: Canary | None, region: str = ""
     ) -> dict[str, Instance]:
         """Return all instances of an application in one region, as clients see them."""
         earlier = self._copies.pop((app, region), {})
-        reasons = last_resorts(instances.values())
+        with_port = [instance for instance in instances.values() if instance.port]
+        reasons = last_resorts(with_port, canary, is_cached=True)
         if not reasons:
             return instances
         copies = self._copies[app, region] = {}
@@ -28,7 +32,7 @@ class LastResorts:
             instance = instances[key]
             is_unchanged = key in earlier and earlier[key][0] is instance
             copies[key] = (
-                earlier[key] if is_unchanged else (instance, _down(instance, reasons[key]))
+                earlier[key] if is_unchanged else (instance, _unknown(instance, reasons[key]))
             )
         return instances | {key: copy for key, (_, copy) in copies.items()}
 
@@ -53,5 +57,5 @@ def _vips(instance: Instance) -> set[str]:
     return {vip.lower() for vip in plain if vip}
 
 
-def _down(instance: Instance, reason: str) -> Instance:
-    return replace(instance, status="DOWN", metadata={**instance.metadata, LAST_RESORT: reason})
+def _unknown(instance: Instance, reason: str) -> Instance:
+    return replace(instance, status="UNKNOWN", metadata={**instance.metadata, LAST_RESORT: reason})

@@ -102,7 +102,7 @@ class WithRegions(Applications):
                         shown = replace(shown, status="OUT_OF_SERVICE", override=None)
                     if shown.id not in found:
                         abroad.setdefault(shown.id, shown)
-            found |= self._last_resorts.rank(app, abroad, region)
+            found |= self._last_resorts.rank(app, abroad, None, region)
         return found
 
     def _compare(self, old: CachedInstance | None, instance: Instance) -> Action | None:

@@ -117,7 +117,8 @@ class CatalogRequests:
 
     def _count(self, service: Service) -> dict[str, object]:
         found = self._catalog.lookup(service.in_registry(), all=True, portless=True)
-        last_resorts = nacos_last_resorts(found)
+        # For monitoring, a version without a share is healthy.
+        last_resorts = nacos_last_resorts(found, None)
         counted = [instance for instance in found if instance.id not in last_resorts]
         healthy = sum(map(is_healthy, counted))
         is_low = bool(counted) and healthy / len(counted) <= self._thresholds.protect_threshold(

@@ -24,10 +24,10 @@ from gossamer.peers.fronts.nacos.codec import (
     silence_of,
     split_name,
 )
-from gossamer.peers.inputs.ranking import tier_of
 from gossamer.peers.model import (
     IMPORT,
     BadInput,
+    Canary,
     GossamerError,
     Instance,
     Lookup,
@@ -37,7 +37,13 @@ from gossamer.peers.model import (
     split_name as split_namespace,
 )
 from gossamer.peers.model.api import BoundedMap, Catalog, register_lasting
-from gossamer.peers.model.last_resorts import LAST_RESORT, last_resorts
+from gossamer.peers.model.last_resorts import (
+    LAST_RESORT,
+    WEIGHT_0,
+    canary_of,
+    last_resorts,
+    may_have_last_resorts,
+)
 
 from ._change_callbacks import Subscribers
 from ._ephemeral_instances import EphemeralInstances, Store
@@ -79,8 +85,8 @@ class _Listed(NamedTuple):
     """The protect threshold."""
     time_ms: int
     """The lowest `lastRefTime` of this state."""
-    has_marks: bool
-    """Whether an instance is suspect, failing or unverified."""
+    canary: Canary | None
+    may_have_last_resorts: bool
 
     def ranked(self, clusters: Collection[str] = ()) -> list[Mapping[str, Any]]:
         """Return the hosts of some clusters, or of all; last resorts among them are unhealthy."""
@@ -89,9 +95,9 @@ class _Listed(NamedTuple):
             for instance, host in zip(self.found, self.hosts, strict=True)
             if host is not _HIDDEN and (not clusters or host["clusterName"] in clusters)
         ]
-        if not self.has_marks:
+        if not self.may_have_last_resorts:
             return [host for _, host in selected]
-        reasons = nacos_last_resorts(instance for instance, _ in selected)
+        reasons = nacos_last_resorts((instance for instance, _ in selected), self.canary)
         # Clients keep one host for each address, so a last resort must not hide its successor.
         taken = {host["instanceId"] for instance, host in selected if instance.id not in reasons}
         return [
@@ -101,9 +107,12 @@ class _Listed(NamedTuple):
         ]
 
 
-def nacos_last_resorts(instances: Iterable[Instance]) -> dict[str, str]:
-    """As `last_resorts`; clients of Nacos never call an instance of weight 0."""
-    return last_resorts(instances, lambda instance: instance.weight > 0)
+def nacos_last_resorts(instances: Iterable[Instance], canary: Canary | None) -> dict[str, str]:
+    """As `last_resorts`; Nacos' clients never call an instance of weight 0, so it needs no mark."""
+    with_port = [instance for instance in instances if instance.port]
+    with_weight = [instance for instance in with_port if instance.weight]
+    reasons = last_resorts(with_port, canary, [with_weight], is_cached=True)
+    return {key: reason for key, reason in reasons.items() if reason != WEIGHT_0}
 
 
 def _with_rank(host: Mapping[str, Any], reason: str | None) -> Mapping[str, Any]:
@@ -406,7 +415,9 @@ class Naming:
                 time_ms = max(time_ms, round(each.updated_at * 1000) + 1)
                 host = self._show(each)
             hosts.append(host)
-        listed = _Listed(found, hosts, protect, time_ms, any(map(tier_of, found)))
+        canary = canary_of([self._own.traffic(name)])
+        is_ranked = may_have_last_resorts(found, canary)
+        listed = _Listed(found, hosts, protect, time_ms, canary, is_ranked)
         self._listed.keep(name, listed)
         return listed
 

@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from itertools import islice
+from math import inf
 
 from gossamer.gossip import STRICT, BoundedMap, Doubt, Quarantine, Reason
 from gossamer.peers.model import (
@@ -336,6 +337,16 @@ class LookupIndex:
     def recheck(self, instances: Iterable[InstanceKey]) -> None:
         """Have the next commit compute the reasons of these instances' services again."""
         self._dirty.update((one_name(service), None) for service, _ in instances)
+
+    def touch(self, name: str) -> None:
+        """Have the next commit give a service a new index, if it has instances."""
+        if name in self._services:
+            self._dirty[name] = None
+
+    @property
+    def deadline(self) -> float:
+        """Zero while a change awaits its commit."""
+        return 0.0 if self._dirty and not self.is_frozen else inf
 
     def counts(self, name: str) -> tuple[int, int, int]:
         """Return how many instances of a service are `UP`, unverified of these, and there."""

@@ -38,9 +38,9 @@ async def test_instances_behind_a_partition_are_a_last_resort_until_it_heals(aut
             await clients.assert_offer("orders", HOSTS[:2])
             await clients.assert_offer("reports", HOSTS[3:])
             change = (await clients.eureka.instances("/apps/delta"))[HOSTS[3]]
-            assert (change["actionType"], change["status"]) == ("MODIFIED", "DOWN")
+            assert (change["actionType"], change["status"]) == ("MODIFIED", "UNKNOWN")
             registry = await clients.eureka.read("/apps")
-            assert registry["applications"]["apps__hashcode"] == "DOWN_2_UP_3_"
+            assert registry["applications"]["apps__hashcode"] == "UNKNOWN_2_UP_3_"
             for ip in HOSTS[:2]:
                 peers[0].set_status("orders", ip, "OUT_OF_SERVICE")
             await clients.assert_offer("orders", HOSTS[2:])
@@ -69,7 +69,7 @@ async def test_eureka_does_not_store_a_shown_status(xml, autojump_clock):
             await client.register(document(ip))
         peer.mark_failing("orders", ip, "broken")
         fetched = (await client.read(f"/apps/ORDERS/{ip}"))["instance"]
-        assert fetched["status"] == "DOWN"
+        assert fetched["status"] == "UNKNOWN"
         await client.register(fetched)
         stored = peer.find("orders", ip)
         assert (stored.status, stored.metadata) == ("UP", document(ip)["metadata"])

@@ -6,6 +6,7 @@ from samples.keys import KeyHolders, key, ring
 from gossamer.gossip import MemberFailed, MemberLeft, MemberSuspected, Status
 from gossamer.simulations import Block, Mesh, PacketKind, Rule
 from gossamer.simulations.network import DROP
+from gossamer.simulations.network._packet import PortUnreachable
 
 pytestmark = pytest.mark.long
 
@@ -31,6 +32,27 @@ def seconds_to_remove(mesh, victim):
 
 def open_streams(peer):
     return list(peer._conversations._open)
+
+
+def break_lifelines(mesh, victim):
+    """Pause a peer, and end its lifelines as its kernel does when it begins to close its files."""
+    victim.pause()
+    for stream in [stream for peer in mesh if peer is not victim for stream in open_streams(peer)]:
+        if stream.end.remote[0] == victim.address[0]:
+            stream.broken("reset")
+
+
+class OnlyTheListenerIsOpen(Rule):
+    """Refuses the datagrams for a paused peer, as for a killed keeper whose workers run."""
+
+    def __init__(self, victim):
+        self._address = victim.address
+
+    def judge(self, packet, fabric):
+        if packet.kind is PacketKind.STREAM or packet.destination != self._address:
+            return None
+        fabric.send(PortUnreachable(packet.destination, packet.source, PacketKind.UDP, b""))
+        return DROP
 
 
 class ForgetfulNat(Rule):
@@ -70,12 +92,29 @@ def test_a_kill_waits_for_no_timer_and_one_peer_investigates_it(count):
 
 def test_a_ping_that_the_dying_process_swallows_is_repeated():
     mesh, peers = settled(9)
-    peers[0].pause()
-    for stream in [stream for peer in peers[1:] for stream in open_streams(peer)]:
-        if stream.end.remote[0] == peers[0].address[0]:
-            stream.broken("reset")
+    break_lifelines(mesh, peers[0])
     mesh.run_for(0.005)
     assert seconds_to_remove(mesh, peers[0]) < 0.021
+
+
+@pytest.mark.parametrize("count", [2, 9])
+@pytest.mark.parametrize("later", [0.005, 0.15, 0.6])
+def test_a_server_is_dead_as_soon_as_its_last_worker_has_closed_the_listener(count, later):
+    mesh, (keeper, *_) = settled(count)
+    break_lifelines(mesh, keeper)
+    mesh.fabric.add(OnlyTheListenerIsOpen(keeper))
+    mesh.run_for(later)
+    assert not mesh.events(MemberFailed)
+    assert seconds_to_remove(mesh, keeper) < 0.011
+
+
+def test_a_keeper_whose_listener_stays_open_is_only_suspected():
+    mesh, (keeper, *_) = settled(9)
+    break_lifelines(mesh, keeper)
+    mesh.fabric.add(OnlyTheListenerIsOpen(keeper))
+    mesh.run_for(4.5)
+    assert set(mesh.seen(keeper).values()) == {Status.SUSPECT}
+    assert mesh.accused() == [keeper.name]
 
 
 def test_those_that_watched_a_killed_member_are_watched_again():

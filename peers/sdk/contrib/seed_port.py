@@ -26,7 +26,7 @@ _WATCH_FOR = 60.0
 
 
 class SeedPortWatch:
-    """Calls `move` with a port that stays vacant; it has a thread only after a worker's exit."""
+    """Calls `move` with a port that stays vacant; it has a thread only while it watches."""
 
     def __init__(
         self,
@@ -40,8 +40,8 @@ class SeedPortWatch:
         # None while no thread runs.
         self._until: float | None = None
 
-    def worker_exited(self) -> None:
-        """Watch the port for a while."""
+    def watch(self) -> None:
+        """Watch the port for a while, since a worker or a keeper has exited."""
         with self._lock:
             if self._until is None:
                 threading.Thread(target=self._run, name="gossamer seed port", daemon=True).start()

@@ -1,6 +1,7 @@
 """A peer for programs with threads: methods that wait block the calling thread."""
 
 import atexit
+import socket
 import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -21,7 +22,7 @@ from gossamer.peers.model import (
     spelled_out,
 )
 from gossamer.peers.model.api import PutAllFields, PutFields
-from gossamer.peers.runtime.network import Network
+from gossamer.peers.runtime.network import Network, SocketNetwork
 from gossamer.peers.runtime.peer import Peer, refuse_trio
 from gossamer.peers.runtime.settings import PeerConfig, WebServer
 from gossamer.peers.sdk.program_exit import is_exiting_by_failure
@@ -240,6 +241,14 @@ class ThreadedPeer(PeerMethods, BlockingProxy, Handle):
 
     def _when_over(self, callback: Callable[[], None]) -> None:
         self._target._life.when_over(callback)
+
+    def _gossip_listener(self) -> socket.socket | None:
+        network = self._target._network
+        return network.listener if isinstance(network, SocketNetwork) else None
+
+    def _is_sibling(self, member: str) -> bool:
+        number = self._target._server_number
+        return self._bridge.call(lambda: number(member) == number(self.name), reads=True)
 
     def _vacant_seed_port(self) -> int | None:
         return self._bridge.call(self._target._gossip.siblings.vacant_seed_port)

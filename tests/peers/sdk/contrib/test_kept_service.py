@@ -20,7 +20,7 @@ from gossamer.peers.sdk.contrib.rolling_reload import RollingReload
 @pytest.mark.parametrize("judgements_while_alive", [0, 1, 3])
 def test_a_loaded_server_without_a_worker_is_marked(loads, judgements_while_alive, monkeypatch):
     """However briefly the worker lived. A server that is still loading is not `UP` anyway."""
-    reconciler = Mock(instance=None, decisions=None, peer=None)
+    reconciler = Mock(instance=None, decisions=Decisions(), peer=None)
     monkeypatch.setattr(kept_service, "Reconciler", Mock(return_value=reconciler))
     hello = Mock(is_loaded=loads == "before its hello", has_check=False, mark_failing=True)
     link, workers_link = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)

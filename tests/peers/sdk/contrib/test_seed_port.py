@@ -47,7 +47,7 @@ def test_the_watch_outlasts_a_drain_and_then_moves(monkeypatch):
     monkeypatch.setattr(seed_port, "time", clock)
     watch = SeedPortWatch(lambda: None if moves else 7941, move, lambda: clock.now < 600)
     before = set(threading.enumerate())
-    watch.worker_exited()
+    watch.watch()
     for thread in set(threading.enumerate()) - before:
         thread.join()
     assert moves == [600]

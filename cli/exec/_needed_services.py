@@ -1,7 +1,11 @@
 """The services that `--env` names: their variables, and the error for a missing one."""
 
 from collections.abc import Sequence
+from operator import itemgetter
 from typing import NamedTuple
+
+from gossamer.peers.model import Canary, Instance
+from gossamer.peers.model.last_resorts import last_resorts_in
 
 
 class InstanceAddress(NamedTuple):
@@ -12,6 +16,14 @@ class InstanceAddress(NamedTuple):
 
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+def addresses(instances: Sequence[Instance], canary: Canary | None) -> list[InstanceAddress]:
+    """Return all addresses, with those that get no calls last: a program reads them only once."""
+    ranked = sorted(
+        zip(last_resorts_in(instances, canary), instances, strict=True), key=itemgetter(0)
+    )
+    return [InstanceAddress(instance.address, instance.port) for _, instance in ranked]
 
 
 def variables(

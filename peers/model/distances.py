@@ -17,6 +17,8 @@ from gossamer.peers.inputs.ranking import tier_of
 from ._documents import DistancesJson
 from ._instance import Instance
 from ._lookup import Lookup
+from ._traffic_rules import Canary
+from .last_resorts import last_resorts_in
 
 
 class Distances:
@@ -56,24 +58,29 @@ class Distances:
         return [*map(estimate, instances)]
 
     def rank(
-        self, instances: Iterable[Instance], near: str | None
+        self, instances: Iterable[Instance], near: str | None, canary: Canary | None = None
     ) -> list[tuple[Instance, float | None]]:
-        """Return instances with estimates, sorted by health, the zone `near`, then distance."""
+        """Return instances with estimates, sorted by health, the zone `near`, then distance.
+
+        Those that get no calls come last, such as a version to which `canary` gives no share.
+        """
         found = [*instances]
-        return sorted(
-            zip(found, self.to(found), strict=True),
+        ranked = sorted(
+            zip(found, self.to(found), last_resorts_in(found, canary), strict=True),
             key=lambda each: (
+                each[2],
                 tier_of(each[0]),
                 near is not None and each[0].zone != near,
                 inf if each[1] is None else each[1],
             ),
         )
+        return [(instance, rtt) for instance, rtt, _ in ranked]
 
-    def order(self, found: Lookup) -> Lookup:
+    def order(self, found: Lookup, canary: Canary | None = None) -> Lookup:
         """Return the same result in the order of `rank`."""
         return Lookup(
             found.service,
-            [instance for instance, _ in self.rank(found, found.filter.near)],
+            [instance for instance, _ in self.rank(found, found.filter.near, canary)],
             reasons=found.reasons,
             index=found.index,
             filter=found.filter,

@@ -65,6 +65,8 @@ def last_resorts(
 
 def last_resorts_in(instances: Sequence[Instance], canary: Canary | None) -> list[bool]:
     """Return whether each instance is a last resort; those of several regions may share an id."""
+    if not may_have_last_resorts(instances, canary):
+        return [False] * len(instances)
     called = set(map(id, _called(instances, canary)))
     return [id(instance) not in called and _is_candidate(instance) for instance in instances]
 

@@ -3,6 +3,7 @@
 import trio
 
 from gossamer.peers.model import (
+    Canary,
     DistancesJson,
     Lookup,
     MemberDistanceJson,
@@ -101,10 +102,13 @@ def _why_not(member: MemberInfo) -> str:
     )
 
 
-def nearest_first(catalog: Catalog, found: Lookup, answer: EncodedLookup) -> bytes:
+def nearest_first(
+    catalog: Catalog, found: Lookup, answer: EncodedLookup, canary: Canary | None
+) -> bytes:
     """Return the body of an answer in the order of the present estimates, with each one's `rtt`."""
     pieces = answer.pieces
-    ranked = catalog.distances().rank([each for each, _ in pieces.values()], found.filter.near)
+    listed = [each for each, _ in pieces.values()]
+    ranked = catalog.distances().rank(listed, found.filter.near, canary)
     instances = [
         b'%b,"rtt":%b}' % (pieces[id(each)][1][:-1], encode_json(_show(rtt)))
         for each, rtt in ranked

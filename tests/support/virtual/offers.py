@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from vendors import consul, eureka, nacos
 
 from gossamer.cli.gateways._pools import Pools
-from gossamer.peers.model import Lookup
+from gossamer.peers.model import Lookup, Traffic
 from gossamer.peers.runtime.peer import http_front
 from virtual.http_wire import serve_lab
 from virtual.resolvers import open_resolver
@@ -46,15 +46,16 @@ class Interfaces:
         listed = self.peer.lookup(service, all=True)
         gateway = Pools(trusting=True)
         gateway.store_lookup(Lookup.from_json(listed.to_json()))
+        gateway.store_rules(listed, self.peer.traffic(service) or Traffic())
         calls = self.peer.lookup(service)
         return {
             "choose": {self.peer.choose(service, policy="round-robin").ip for _ in calls},
             "dns": {str(record) for records in message.answer for record in records},
             "consul": {entry["Service"]["Address"] for entry in passing},
             "traefik": {entry["Service"]["Address"] for entry in plain if traefik_calls(entry)},
-            "gateway": {instance.ip for instance in gateway.lookup(service)},
+            "gateway": {instance.ip for instance in gateway.lookup(service) if instance.weight},
             "eureka": {document["ipAddr"] for document in documents if document["status"] == "UP"},
-            "nacos": {ip for ip, host in hosts.items() if host["healthy"]},
+            "nacos": {ip for ip, host in hosts.items() if host["healthy"] and host["weight"]},
         }
 
     async def assert_offer(self, service, expected):

@@ -61,7 +61,7 @@ class KeyRing:
 
     def __post_init__(self) -> None:
         if not self.keys:
-            raise SettingError("keys", "keys must have at least one key: make one with keygen")
+            raise SettingError("keys", "keys must have at least one key")
         if len(self.keys) > RING_LIMIT:
             raise SettingError("keys", f"keys must have at most {RING_LIMIT} keys: remove old ones")
         ids = [key.id for key in self.keys]

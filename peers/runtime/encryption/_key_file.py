@@ -48,7 +48,8 @@ from ._signed_key_orders import KeyDecisions, parse_decisions
 _FILES = SecretFiles(
     "key_file",
     "key file",
-    "make one with 'gossamer keygen'",
+    # A new key would lock this peer out of its mesh, or out of the values that the old one sealed.
+    "copy it from another host, or make the first one with 'gossamer keygen'",
     size=65_536,  # sixteen keys take a thousand bytes
 )
 _HEAD = """\

@@ -199,6 +199,8 @@ def test_a_file_that_holds_something_else_is_refused(
     assert caught.value.field == "key_file"
     assert str(path) in str(caught.value)
     assert "AAAA" not in str(caught.value)
+    advice = str(caught.value).replace(str(path), "")
+    assert (advice.count("copy it from another host"), advice.count("keygen")) == (1, 1)
 
 
 @settings(max_examples=60)
@@ -214,7 +216,7 @@ def test_arbitrary_bytes_are_refused_in_one_sentence(
 
 def test_what_is_no_file_is_refused(tmp_path: Path) -> None:
     """A missing file, a directory and a pipe are refused without blocking."""
-    with pytest.raises(ConfigError, match="does not exist: make one with 'gossamer keygen"):
+    with pytest.raises(ConfigError, match="does not exist: copy it from another host, or make"):
         read_key_file(tmp_path / "none")
     directory = tmp_path / "directory"
     directory.mkdir(0o700)

@@ -228,6 +228,14 @@ def sync_directory(directory: Path) -> None:
             raise
 
 
+def make_directory(path: Path, mode: int = 0o777) -> None:
+    """Create a directory and its parents if they are missing, so that they outlast a power cut."""
+    missing = [each for each in (path, *path.parents) if not each.exists()]
+    path.mkdir(mode, parents=True, exist_ok=True)
+    for each in missing:
+        sync_directory(each.parent)
+
+
 @frozen
 class SecretFiles:
     """One kind of files with secrets; errors are `ConfigError`, and never quote a file."""
@@ -237,7 +245,7 @@ class SecretFiles:
     name: str
     """The words for such a file in errors."""
     remedy: str
-    """The command that makes such a file, for errors."""
+    """How to get such a file, for errors."""
     size: int
     """The largest size, in bytes."""
 

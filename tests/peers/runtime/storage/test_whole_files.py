@@ -194,3 +194,11 @@ def test_a_directory_that_cannot_be_synced_is_no_fault(
     with pytest.raises(OSError, match=os.strerror(number)) if is_fault else nullcontext():
         write_whole(tmp_path / "mesh.key", "new", replace=False)
     assert (tmp_path / "mesh.key").read_text() == "new"
+
+
+def test_the_parents_of_a_new_data_directory_are_synced(tmp_path, monkeypatch):
+    synced = set()
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.add(os.fstat(descriptor).st_ino))
+    DataDirectory.open(tmp_path / "new" / "state", "a").close()
+    assert {tmp_path.stat().st_ino, (tmp_path / "new").stat().st_ino} <= synced
+    assert tmp_path.parent.stat().st_ino not in synced

@@ -8,4 +8,9 @@ from ._departures import RETAINED_FOR as RETAINED_FOR
 from ._forwarded_heartbeats import HeartbeatForwarder as HeartbeatForwarder
 from ._local_state import LocalState as LocalState, RecordTooLarge as RecordTooLarge
 from ._replicas import AbsentOwners as AbsentOwners, Replicas as Replicas
-from ._write_acks import DiskCheck as DiskCheck, WriteAck as WriteAck, WriteAcks as WriteAcks
+from ._write_acks import (
+    DiskCheck as DiskCheck,
+    Eligible as Eligible,
+    WriteAck as WriteAck,
+    WriteAcks as WriteAcks,
+)

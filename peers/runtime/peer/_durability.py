@@ -19,6 +19,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.runtime.health import CheckScheduler
 from gossamer.peers.state.assembly import PeerState
+from gossamer.peers.state.records import is_outside_server
 from gossamer.peers.state.registry import Registry
 from gossamer.peers.system.log import logger
 
@@ -46,7 +47,7 @@ async def confirmed(
 ) -> tuple[str, ...]:
     """Return the names of `peers` other peers when they have all present records of this one."""
     with life.acting() as now:
-        receipt = gossip.confirm(peers, now, siblings=siblings)
+        receipt = gossip.confirm(peers, now, among=None if siblings else is_outside_server)
     try:
         while not receipt.complete:
             life.check_running()

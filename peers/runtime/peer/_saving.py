@@ -1,16 +1,16 @@
 """Decides when a change is acknowledged: by a response, by `secure`, or by a program's clean end.
 
-- A lasting change (`has_lasting`) is *saved* when the disk's database has it, even without a sync.
-  Without a working disk, a peer outside this web server must have it.
+- records/_lasting.py says which changes are lasting, and when they are *saved*. The disk and
+  another host are asked at the same time, and the first to have a change saves it.
 - A request with such a change waits for that, but only briefly, so that a partition fails no write.
   Its response then has a mark, and `secure` raises. Other changes do not wait.
-- `durable` and `replicas` replace that rule, for changes of all kinds, and fail after 5 s.
+- `durable` and `replicas` ask for more, for changes of all kinds, and fail after 5 s.
 - A leaving peer hands its records over. Without a disk it keeps no copy, so it asks two peers, and
   those with a disk confirm only what that has. If none has confirmed a lasting change, a program
   that would succeed fails. A founder is exempt, since every trial on one machine ends like that.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -19,7 +19,9 @@ import trio
 
 from gossamer.gossip import Backoff, Gossip, Reason
 from gossamer.peers.model import BadInput, Conflict, RegistryConfig, Unavailable
+from gossamer.peers.state.records import Holders, is_outside_server, saving_holders
 from gossamer.peers.system.log import logger
+lazy from gossamer.peers.runtime.storage import DiskWriter
 
 from ._durability import LOOK_AGAIN, confirmed
 from ._lifecycle import Lifecycle
@@ -62,7 +64,7 @@ class Acknowledgement:
 
 
 class Saving:
-    """Waits until the changes at one peer would survive its process."""
+    """Waits until the changes at one peer are saved."""
 
     def __init__(
         self,
@@ -95,7 +97,7 @@ class Saving:
         return self._strict(durable, replicas) or (self._save_or_raise if is_bare else None)
 
     def _strict(self, durable: bool | None, replicas: int | None) -> Wait | None:
-        config = self._config()
+        config, must_save = self._config(), durable is not False
         durable = config.durable if durable is None else durable
         replicas = config.replicas if replicas is None else replicas
         if type(replicas) is not int or not 0 <= replicas <= _REPLICAS_MOST:
@@ -108,27 +110,33 @@ class Saving:
                 "this peer has no disk: start it with a data_dir, or omit durable",
                 field="durable",
             )
-        return partial(self._secure, durable, replicas) if durable or replicas else None
+        return partial(self._secure, durable, replicas, must_save) if durable or replicas else None
 
     def _committed(self) -> int:
         """Return the count of lasting changes, all of which the disk's writer then knows."""
         self._life.drain()  # another request may have deferred its commit
         return self._life.writes.lasting
 
-    async def _secure(self, durable: bool, replicas: int) -> tuple[str, ...]:
+    async def _secure(self, durable: bool, replicas: int, must_save: bool) -> tuple[str, ...]:
         life, wanted = self._life, self._committed()
+        holders: tuple[str, ...] = ()
         with trio.move_on_after(_STRICT_WITHIN):
             if durable and life.disk is not None:
                 await life.disk.secured()
-            holders = await confirmed(self._gossip, life, replicas) if replicas else ()
-            self._saved = max(self._saved, wanted)
+                self._saved = max(self._saved, wanted)
+            if replicas:
+                holders = await confirmed(self._gossip, life, replicas)
+                self._note_holders(holders, wanted)
+            if must_save:  # the replicas may all be on this host
+                await self._until_saved(wanted)
             return holders
-        there = "this peer's disk" if durable else ""
-        others = {0: "", 1: "another peer"}.get(replicas, f"{replicas} other peers")
+        missing = replicas - len(holders)
+        there = "this peer's disk" if durable or holders else ""
+        others = {0: "", 1: "another peer"}.get(missing, f"{missing} other peers")
         where = " and ".join(filter(None, (there, others)))
         raise Unavailable(
             f"the change was applied, but after {_STRICT_WITHIN:g} s it is not known to {where}",
-            field="replicas" if replicas else "durable",
+            field="replicas" if missing else "durable",
         )
 
     async def _save_or_raise(self) -> tuple[str, ...]:
@@ -143,39 +151,62 @@ class Saving:
 
     async def _save(self) -> bool:
         """Wait briefly until all lasting changes so far are saved; return whether they are."""
-        disk, wanted = self._life.disk, self._committed()
-        if wanted and disk is None and not self._others():
+        wanted = self._committed()
+        if wanted and self._life.disk is None and not self._others(is_outside_server):
             return False  # the peers that had them are gone
-        if self._saved >= wanted:
-            return True
         with trio.move_on_after(_SAVED_WITHIN):
-            if disk is not None:
-                with suppress(Unavailable):
-                    await disk.secured(synced=False)
-                    self._saved = max(self._saved, wanted)
-                    return True
-            await self._copy(1)
+            await self._until_saved(wanted)
         return self._saved >= wanted
 
-    def _others(self, *, siblings: bool = False) -> int:
+    async def _until_saved(self, wanted: int) -> None:
+        """Return when so many lasting changes are saved, or nothing is left to save them."""
+        disk = self._life.disk
+        if self._saved < wanted and disk is not None and disk.is_working:
+            await self._sync_or_copy(disk, wanted)
+        if self._saved < wanted:
+            await self._copy(1, self._saving_holders())
+
+    async def _sync_or_copy(self, disk: DiskWriter, wanted: int) -> None:
+        """Return when the disk or another host has saved so many changes, or the disk fails."""
+
+        async def sync() -> None:
+            with suppress(Unavailable):
+                await disk.secured()
+                self._saved = max(self._saved, wanted)
+            nursery.cancel_scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(sync)
+            await self._copy(1, self._saving_holders())
+            if self._saved >= wanted:
+                nursery.cancel_scope.cancel()
+
+    def _saving_holders(self) -> Holders:
+        disk = self._life.disk
+        return saving_holders(has_working_disk=disk is not None and disk.is_working)
+
+    def _note_holders(self, names: Iterable[str], wanted: int) -> None:
+        """Note that these members have so many lasting changes."""
+        gossip, saves = self._gossip, self._saving_holders()
+        if any(saves(each, gossip) for each in map(gossip.members.get, names) if each):
+            self._saved = max(self._saved, wanted)
+
+    def _others(self, among: Holders | None) -> int:
         """Count the other living members, up to `_HEIRS`."""
         gossip = self._gossip
-        if siblings or not gossip.server:
-            return min(gossip.others_living, _HEIRS)
-        living = (each for each in gossip.members.values() if each.status.living)
-        outside = (1 for each in living if not each.about.is_sibling_of(gossip))
-        return sum(islice(outside, _HEIRS))
+        found = (1 for each in gossip.living_members() if among is None or among(each, gossip))
+        return sum(islice(found, _HEIRS))
 
-    async def _copy(self, peers: int, *, siblings: bool = False, stored: bool = False) -> None:
+    async def _copy(self, peers: int, among: Holders | None, *, stored: bool = False) -> None:
         """Return when so many other peers have all records of this one, or all that there are."""
         life, wanted = self._life, self._life.writes.lasting
-        if life.is_over or not self._others(siblings=siblings):
+        if life.is_over or not self._others(among):
             return
-        receipt = self._gossip.confirm(peers, trio.current_time(), siblings=siblings, stored=stored)
+        receipt = self._gossip.confirm(peers, trio.current_time(), among=among, stored=stored)
         life.drain()
         try:
             with trio.CancelScope() as scope:
-                while len(receipt.holders) < min(peers, self._others(siblings=siblings)):
+                while len(receipt.holders) < min(peers, self._others(among)):
                     if receipt.cancelled or life.is_over:
                         break
                     if receipt.holders:  # the others may be dead, and not yet known as such
@@ -184,7 +215,9 @@ class Saving:
                         await life.datagram()
         finally:
             receipt.cancelled = True
-            if receipt.holders:
+            if life.disk is not None:
+                self._note_holders(receipt.holders, wanted)
+            elif receipt.holders:  # a leaving peer may have only its siblings
                 self._saved = max(self._saved, wanted)
 
     # The end of a peer
@@ -197,12 +230,12 @@ class Saving:
             wanted = writes.lasting
             if writes.is_last_of_request:
                 await trio.sleep(_PAUSE_LEAST)  # it usually asks for itself
-            if not self._others():
+            if not self._others(is_outside_server):
                 await self._life.changed()
                 backoff.reset()
             elif self._saved < wanted:
                 with trio.move_on_after(_SAVED_WITHIN):
-                    await self._copy(1, stored=True)
+                    await self._copy(1, is_outside_server, stored=True)
             if self._saved >= wanted:
                 backoff.reset()
             await trio.sleep(backoff.next_delay())
@@ -216,9 +249,8 @@ class Saving:
         elif not (holds_records or self._life.writes.lasting):
             return
         has_disk = self._life.disk is not None
-        await self._copy(
-            1 if has_disk else _HEIRS, siblings=not self._others(), stored=not has_disk
-        )
+        among = is_outside_server if self._others(is_outside_server) else None
+        await self._copy(1 if has_disk else _HEIRS, among, stored=not has_disk)
 
     def _would_lose(self) -> bool:
         writes = self._life.writes

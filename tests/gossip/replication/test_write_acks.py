@@ -170,15 +170,30 @@ def test_who_asks_all_members_of_a_large_mesh_asks_64_at_once() -> None:
 
 
 def test_receipts_are_bounded() -> None:
-    """At most 1,024 receipts are open; a further one cancels the oldest, counted."""
+    """At most 1,024 requests are open; a further one cancels the oldest, counted."""
     bench = _bench()
-    receipts = [bench.core.confirm(5, bench.now) for _ in range(1024)]
+    receipts = [bench.core.confirm(wanted, bench.now) for wanted in range(6, 1030)]
     assert bench.counts("receipts_given_up") == (0,)
     assert not receipts[0].cancelled
     bench.core.confirm(5, bench.now)
     assert bench.counts("receipts_given_up") == (1,)
     assert [receipt.cancelled for receipt in receipts[:2]] == [True, False]
     assert len(bench.inside.write_acks) == 1024
+
+
+def test_callers_that_share_a_request_count_once_for_the_limit():
+    bench = _bench()
+    receipts = [bench.core.confirm(1, bench.now) for _ in range(1500)]
+    [asked, _] = bench.sent(ReceiptRequest)
+    bench.hear(_name(bench, asked.address), ReceiptReply(asked.told(ReceiptRequest).sequence))
+    assert all(each.complete and not each.cancelled for each in receipts)
+
+
+def test_only_eligible_members_are_asked():
+    bench = _bench()
+    bench.core.confirm(1, bench.now, among=lambda member, _me: member.name == "d")
+    bench.run(0.51)
+    assert [_name(bench, item.address) for item in bench.sent(ReceiptRequest)] == ["d"] * 11
 
 
 def test_nothing_wanted_is_complete() -> None:

@@ -10,6 +10,7 @@ import trio
 from campaigns.kills import writers
 from campaigns.kills.writers import Change, Ports
 from virtual.commands import run_over
+from virtual.slow_disks import SlowDisk
 from virtual.whole_peers import alive, open_town, until
 
 from gossamer.peers import Unavailable
@@ -80,18 +81,6 @@ async def ask(ports, request, query=""):
 
 def cut_off(town):
     town.network.cut(["10.0.0.1"], ["10.0.0.2"])
-
-
-def slow_disk(peer, monkeypatch, seconds):
-    """Make each sync take some time."""
-    disk, write = peer._life.disk, peer._life.disk.worker.do
-
-    async def slowly(work):
-        if getattr(work.args[0], "synced", False):
-            await trio.sleep(seconds)
-        return await write(work)
-
-    monkeypatch.setattr(disk.worker, "do", slowly)
 
 
 def hanging_disk(peer, monkeypatch):
@@ -180,35 +169,61 @@ async def test_no_write_counts_as_saved_because_another_caller_waits(
     assert MARK in reply.headers
 
 
-async def test_another_peer_stands_in_for_a_failing_disk(tmp_path, monkeypatch, autojump_clock):
+@pytest.mark.parametrize("host", ["10.0.0.1", "10.0.0.2"])
+async def test_any_other_peer_saves_a_change_if_the_disk_fails(
+    host, tmp_path, monkeypatch, autojump_clock
+):
     def fail(*_):
         raise sqlite3.OperationalError("database or disk is full")
 
-    async with serving(others=1, data_dir=tmp_path) as (ports, town):
+    async with serving(data_dir=tmp_path) as (ports, town):
+        other = await town.start(2, ip=host, bind=f"{host}:7941")
+        await until(lambda: alive(ports.peer) == 2, 5)
         monkeypatch.setattr(type(ports.peer._life.disk._file), "write", fail)
-        reply, _ = await ask(ports, LASTING["key"])
-        assert MARK not in reply.headers
-        assert town.peers[1].kv.get("a")
+        for _ in range(2):  # only the first one finds the disk working
+            reply, _ = await ask(ports, LASTING["key"])
+            assert MARK not in reply.headers
+            assert other.kv.stamp("a") == ports.peer.kv.stamp("a")
 
 
 @pytest.mark.parametrize("name", LASTING)
-async def test_a_response_waits_for_the_database_but_not_for_a_sync(
-    name, tmp_path, monkeypatch, autojump_clock
-):
-    async with serving(data_dir=tmp_path) as (ports, _):
-        await trio.sleep(0.1)
-        slow_disk(ports.peer, monkeypatch, 0.02)
-        writes = ports.peer.statistics()["disk_writes"]
+async def test_a_lone_peer_responds_after_a_sync(name, tmp_path, autojump_clock):
+    async with serving(data_dir=tmp_path / "state") as (ports, _):
+        SlowDisk(ports.peer, 0.02)
         reply, took = await ask(ports, LASTING[name])
-        assert (MARK in reply.headers, took) == (False, 0)
-        assert ports.peer.statistics()["disk_writes"] > writes
+        assert (MARK in reply.headers, took) == (False, pytest.approx(0.02))
+
+
+async def test_concurrent_writes_share_a_sync(tmp_path, autojump_clock):
+    async with serving(data_dir=tmp_path / "state") as (ports, _):
+        SlowDisk(ports.peer, 0.02)
+        began = trio.current_time()
+        await _write_concurrently(ports.peer, 50)
+        assert trio.current_time() - began < 0.05
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("replicas", [None, 1])
+async def test_a_healthy_mesh_saves_1500_concurrent_writes(replicas, autojump_clock):
+    async with serving(others=2) as (ports, _):
+        await _write_concurrently(ports.peer, 1500, replicas=replicas)
+
+
+async def _write_concurrently(peer, count, **wishes):
+    async def write(number):
+        peer.kv.put(f"k{number}", "1")
+        await peer.secure(**wishes)
+
+    async with trio.open_nursery() as nursery:
+        for number in range(count):
+            nursery.start_soon(write, number)
 
 
 @pytest.mark.parametrize("name", EVERY)
 @pytest.mark.parametrize("by_setting", [True, False])
-async def test_durable_covers_every_change(name, by_setting, tmp_path, monkeypatch, autojump_clock):
-    async with serving(data_dir=tmp_path, registry={"durable": by_setting}) as (ports, _):
-        slow_disk(ports.peer, monkeypatch, 0.02)
+async def test_durable_covers_every_change(name, by_setting, tmp_path, autojump_clock):
+    async with serving(data_dir=tmp_path / "state", registry={"durable": by_setting}) as (ports, _):
+        SlowDisk(ports.peer, 0.02)
         reply, took = await ask(ports, EVERY[name], "" if by_setting else "durable=true")
         assert (reply.status // 100, took) == (2, pytest.approx(0.02))
 

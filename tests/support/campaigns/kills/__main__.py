@@ -16,11 +16,12 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--first", type=int, default=random.randrange(10**6), help="default: new")
     parser.add_argument("--count", type=int, default=100)
+    parser.add_argument("--power-cuts", action="store_true", help="in place of kills")
     options = parser.parse_args()
     logging.getLogger("gossamer").addHandler(logging.NullHandler())
     failed = []
     for seed in range(options.first, options.first + options.count):
-        result = run(seed)
+        result = run(seed, power_cuts=options.power_cuts)
         if result.lost:
             failed.append(seed)
         verdict = "FAILED" if result.lost else "clean"

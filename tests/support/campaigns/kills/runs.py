@@ -10,6 +10,7 @@ from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 import trio
+from virtual.slow_disks import SlowDisk
 from virtual.whole_peers import PORT, alive, open_town, run_seeded, until
 
 from campaigns.containment import strictly
@@ -31,15 +32,15 @@ class Result(NamedTuple):
     lost: list
 
 
-def run(seed):
-    """Return what a seed has acknowledged and lost."""
+def run(seed, *, power_cuts=False):
+    """Return what a seed has acknowledged and lost; with `power_cuts`, disks are slow too."""
     with strictly(), TemporaryDirectory() as place:
-        return run_seeded(seed, _run, seed, Path(place))
+        return run_seeded(seed, _run, seed, Path(place), power_cuts)
 
 
-async def _run(seed, place):
+async def _run(seed, place, power_cuts):
     async with open_town(seed) as town, trio.open_nursery() as nursery:
-        world = _World(town, nursery, Random(seed), place)
+        world = _World(town, nursery, Random(seed), place, power_cuts)
         await world.begin()
         for _ in range(_KILLS):
             if lost := await world.kill_one():
@@ -50,12 +51,13 @@ async def _run(seed, place):
 
 
 class _World:
-    def __init__(self, town, nursery, rng, place):
+    def __init__(self, town, nursery, rng, place, power_cuts):
         self.town, self.nursery, self.rng, self.place = town, nursery, rng, place
         self.numbers = range(1, rng.choice((1, 2, 2, 3, 3, 5)) + 1)
         share = rng.choice((0, 0.5, 1)) if len(self.numbers) > 1 else 1
         self.with_disks = {number for number in self.numbers if rng.random() < share}
         self.running = {}
+        self.power_cuts, self._slow_disks = power_cuts, {}
         # By kind and number: the last acknowledged state, and those of later attempts.
         self.allowed = {}
         self.history = {}
@@ -72,6 +74,8 @@ class _World:
         disk = self.place / str(number) if number in self.with_disks else None
         seeds = () if is_first else self._seeds(but=number)
         peer = await self.town.start(number, data_dir=disk, join=seeds)
+        if disk and self.power_cuts:
+            self._slow_disks[number] = SlowDisk(peer, self.rng.choice((0.02, 0.3, 3)))
         self.running[number] = await self.nursery.start(self._serve, peer)
 
     async def _serve(self, peer, task_status):
@@ -97,7 +101,8 @@ class _World:
         rng, self._killed = self.rng, None
         is_over = trio.Event()
         async with trio.open_nursery() as clients:
-            clients.start_soon(self._run_jobs, Random(rng.random()), is_over)
+            if len(self.numbers) > 1 or not self.power_cuts:  # else no second host outlives a job
+                clients.start_soon(self._run_jobs, Random(rng.random()), is_over)
             for _ in range(_CLIENTS):
                 clients.start_soon(self._run_client, Random(rng.random()), is_over)
             await trio.sleep(rng.uniform(0.2, 2))
@@ -110,17 +115,24 @@ class _World:
             await trio.sleep(rng.uniform(0, 1))
             is_over.set()
         await peer.left()
-        if number in self.with_disks:
+        if number in self._slow_disks:
+            self._slow_disks[number].restore_power()
+        elif number in self.with_disks:
             shutil.rmtree(self.place / str(number))
             (self.place / "at the kill").rename(self.place / str(number))
         await trio.sleep(rng.choice((0.01, 2, 20)))
+        self.town.network.fabric.power_on(peer.address[0])
         await self._start(number)
         await _poll(lambda: self._agree() and not self._lost(), _SETTLED_WITHIN)
         return [f"p{number} was killed at {moment:.4f}: {line}" for line in self._lost()]
 
     def _kill(self, number):
         ports, connections = self.running.pop(number)
-        if number in self.with_disks:  # an aborted peer still writes the rest
+        if self.power_cuts:
+            self.town.network.fabric.power_off(ports.peer.address[0])
+        if number in self._slow_disks:
+            self._slow_disks[number].cut_power()
+        elif number in self.with_disks:  # an aborted peer still writes the rest
             shutil.copytree(self.place / str(number), self.place / "at the kill")
         ports.peer.abort()
         connections.cancel_scope.cancel()

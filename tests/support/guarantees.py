@@ -48,8 +48,9 @@ GUARDS = {
         "real/test_moves_and_drains.py",
         "real/test_processes.py::test_a_killed_peer_takes_its_instances_with_it",
     ),
-    "An acknowledged write survives the kill of any one peer": (
+    "A saved change survives the kill of any one peer": (
         "peers/features/keys/test_kills.py",
+        "peers/features/keys/test_power_cuts.py",
         "peers/features/keys/test_saving.py",
         _HISTORIES,
         _ROLLING_UPGRADE,

@@ -13,3 +13,9 @@ def test_no_acknowledged_change_is_lost(seed):
     result = run(seed)
     assert not result.lost
     assert result.acknowledged.keys() == {"job", *(writer.__name__ for writer in WRITERS)}
+
+
+def test_no_saved_change_is_lost_to_power_cuts():
+    result = run(1, power_cuts=True)  # two peers, both with disks
+    assert not result.lost
+    assert result.acknowledged.keys() >= {writer.__name__ for writer in WRITERS}

@@ -106,3 +106,34 @@ async def test_the_failure_counts_if_nobody_takes_over(firewall, autojump_clock,
         (one, two, _), _ = await start(town, 3)
         await one.leave()
         assert await until(lambda: statuses(two) == {"DOWN"}, 30) > 15
+
+
+@pytest.mark.long
+async def test_it_is_unverified_until_a_new_owner_has_a_result(firewall, autojump_clock):
+    async with open_town() as town:
+        (one, *others), _ = await start(town, 6)
+        observer, seen = others[0], set()
+
+        def state():
+            [instance] = observer.lookup("db", all=True)
+            return instance.status, instance.verified
+
+        await one.leave()
+        await until(lambda: shown(observer) != {("p1", "UP")}, 10)
+        await until(lambda: seen.add(state()) or statuses(observer) == {"DOWN"}, 40)
+        assert seen == {("UP", False), ("DOWN", True)}
+        await trio.sleep(60)  # the trial goes on
+        assert not observer.lookup("db", all=True).degraded
+
+        firewall.allowed = {peer.name for peer in others}
+        await until(lambda: state() == ("UP", True), 30)
+
+
+@pytest.mark.long
+async def test_an_ordinary_handover_is_verified_at_once(firewall, autojump_clock):
+    firewall.allowed = {"p1", "p2", "p3"}
+    async with open_town() as town:
+        (one, two, _), _ = await start(town, 3)
+        await one.leave()
+        await until(lambda: shown(two) != {("p1", "UP")}, 10)
+        await until(lambda: two.lookup("db")[0].verified, 0.5)

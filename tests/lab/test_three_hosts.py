@@ -59,7 +59,6 @@ def test_a_release_fails_no_call_and_calls_survive_a_dead_host(lab):
     keygen, run, members, start, call, keep_calling, release, outage, forget = code_blocks(PAGE, "")
     (shop,), (released,) = code_blocks(PAGE, "js"), code_blocks(PAGE, "text")
     old, _, new = released.splitlines()
-    all_up = call.rpartition("$ curl")[0]
     first, *servers = hosts_of_the_page(lab)
     user, loop = shell_on(lab, first, "user"), shell_on(lab, first, "loop")
 
@@ -82,7 +81,6 @@ def test_a_release_fails_no_call_and_calls_survive_a_dead_host(lab):
     with meanwhile({"calls succeed": lambda: first.call(every_listed_shop_responds)}):
         for shell in shells.values():
             assert "Error" not in shell.run(release)
-            user.follow(all_up)
         await_calls(loop, new, 3)
     assert "FAIL" not in results(loop)
 

@@ -17,6 +17,10 @@ UP = {"instances": [instance(1).to_json()]}
 STARTING = {"instances": [{**instance(1).to_json(), "status": "STARTING"}]}
 
 
+def up_and(**second):
+    return {"instances": [instance(1).to_json(), {**instance(2).to_json(), **second}]}
+
+
 @pytest.mark.parametrize(
     ("command", "responses", "code", "seconds"),
     [
@@ -28,6 +32,15 @@ STARTING = {"instances": [{**instance(1).to_json(), "status": "STARTING"}]}
         ("lookup orders --all", [STARTING, UP], 0, 1),
         ("lookup orders --all", [STARTING], 1, 10),
         ("lookup orders", [{"instances": []}], 1, 10),
+        ("lookup orders --count 2", [UNKNOWN, UP, up_and()], 0, 2),
+        ("lookup orders --count 2 --one", [UP, up_and()], 0, 1),
+        ("lookup orders --count 2", [up_and(suspect=True), up_and()], 0, 1),
+        ("lookup orders --count 2", [up_and(failing=True)], 1, 10),
+        ("lookup orders --count 2", [up_and(verified=False, handover="expected")], 1, 10),
+        ("lookup orders --count 2 --all", [up_and(status="DOWN")], 1, 10),
+        ("lookup orders --count 2 --json", [UP], 1, 10),
+        ("lookup orders --count 1", [{"instances": []}], 1, 10),
+        ("lookup orders --count 0", [UP], 2, 0),
         ("lookup orders", [ABSENT], 3, 10),
         ("lookup orders", [ABSENT, UserError("The token is wrong.")], 2, 1),
     ],

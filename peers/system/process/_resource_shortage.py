@@ -14,6 +14,7 @@ from contextlib import contextmanager, suppress
 import trio
 
 from gossamer.peers.inputs.descriptors import descriptor_limit
+from gossamer.peers.inputs.windows import PORT_TAKEN
 from gossamer.peers.model import ConfigError
 
 from ._process import close_when_forked
@@ -163,13 +164,24 @@ def _explain(error: OSError) -> str:
 
 
 async def open_listeners(host: str, port: int) -> list[trio.SocketListener]:
-    """Listen at all addresses of a host, all with the same port; raises `OSError`."""
+    """Listen at all addresses of a host, all with the same port; raises `OSError`.
+
+    `::` gets a second listener for IPv4, unless an IPv4 address has that port already.
+    """
     listeners = await trio.open_tcp_listeners(port, host=host)
     if port == 0:
         # A name with several addresses would get a port of its own for each.
         for surplus in listeners[1:]:
             await surplus.aclose()
         del listeners[1:]
+    address, chosen = listeners[0].socket.getsockname()[:2]
+    if address == "::":
+        try:
+            listeners += await trio.open_tcp_listeners(chosen, host="0.0.0.0")
+        except OSError as error:
+            if port == 0 and error.errno in PORT_TAKEN:
+                with listeners[0].socket:  # so that the system chooses another port
+                    return await open_listeners(host, 0)
     for each in listeners:
         close_when_forked(each.socket)
     return listeners

@@ -218,12 +218,22 @@ async def test_several_addresses_serve_one_front(autojump_clock: MockClock) -> N
 
 
 @pytest.mark.sockets
-async def test_both_families_can_be_served_at_one_port(autojump_clock: MockClock) -> None:
-    """A front at `::` accepts IPv6 only, so it can have `0.0.0.0` at the same port."""
+@pytest.mark.parametrize("front", ["http", "consul", "dns"])
+@pytest.mark.parametrize(
+    "hosts", [["::"], ["0.0.0.0", "::"], ["::", "0.0.0.0"], ["::", "127.0.0.1"]], ids=",".join
+)
+async def test_both_families_can_be_served_at_one_port(front: str, hosts: list[str]) -> None:
+    """A front at `::` accepts IPv4 too, unless an IPv4 address has the same port."""
     port = free_port()
+    at = {front: [format_address((host, port)) for host in hosts]}
     async with open_town() as town:
-        peer = await town.start(1, http=[f"0.0.0.0:{port}", f"[::]:{port}"], trust_network="api")
-        assert peer.addresses["http"] == (("0.0.0.0", port), ("::", port))
+        peer = await town.start(1, **at, trust_network="api")
+        assert peer.addresses[front] == tuple((host, port) for host in hosts)
+        for host in ("127.0.0.1", "::1"):
+            await (await trio.open_tcp_stream(host, port)).aclose()
+        if "127.0.0.1" in hosts:
+            with pytest.raises(ConnectionRefusedError):
+                socket.create_connection(("127.0.0.2", port))
 
 
 @pytest.mark.sockets

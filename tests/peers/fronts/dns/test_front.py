@@ -118,8 +118,17 @@ async def test_the_answer_comes_from_where_it_was_asked(town: Town) -> None:
     peer.register("orders", address="10.1.0.1", port=80)
     (_, port), (_, port6) = peer.addresses["dns"]
     asked = [("127.0.0.1", port), ("127.0.0.2", port), ("127.9.9.9", port), ("::1", port6)]
+    asked.append(("127.0.0.2", port6))
     for at in asked:
         assert read(await ask_by_udp(at, QUERY.to_wire())) == ["10.1.0.1"]
+
+
+async def test_ipv4_is_left_to_a_server_that_has_the_udp_port(town: Town) -> None:
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as other:
+        other.bind(("127.0.0.1", port := free_port()))
+        peer = await town.start(1, dns=f"[::]:{port}")
+        peer.register("orders", address="10.1.0.1", port=80)
+        assert read(await ask_by_udp(("::1", port), QUERY.to_wire())) == ["10.1.0.1"]
 
 
 async def test_others_are_asked_for_other_names(town: Town, served: Peer, at: Address) -> None:
@@ -176,6 +185,7 @@ async def test_a_recursor_that_cannot_tell_is_none(
         ("127.0.0.1:5353", "127.0.0.1:5353"),
         ("0.0.0.0:5353", "127.0.0.9:5353"),
         ("[::]:5353", "[::1]:5353"),
+        ("[::]:5353", "127.0.0.1:5353"),
     ],
 )
 async def test_a_peer_is_no_recursor_of_its_own(town: Town, dns: str, recursor: str) -> None:

@@ -8,6 +8,8 @@ exceptions of the model, and the commands into messages and exit codes.
 
 from ._credential_files import CredentialFiles as CredentialFiles
 from ._errors import (
+    MAY_REFUSE_CERTIFICATE as MAY_REFUSE_CERTIFICATE,
+    ClosedAfterHandshake as ClosedAfterHandshake,
     ErrorKind as ErrorKind,
     NoPeerReached as NoPeerReached,
     ResponseLost as ResponseLost,

@@ -8,7 +8,15 @@ from pathlib import Path
 from time import monotonic
 from typing import TYPE_CHECKING
 
-from gossamer.peers.inputs import BadText, Credentials, at_home, clean_token, decode_text, routes
+from gossamer.peers.inputs import (
+    BadText,
+    Credentials,
+    Server,
+    at_home,
+    clean_token,
+    decode_text,
+    routes,
+)
 from gossamer.peers.inputs.watched_files import WatchedFiles
 
 if TYPE_CHECKING:
@@ -74,6 +82,10 @@ class CredentialFiles:
         if status < 400 and not is_probe:
             self.confirm(sent)
         return self.fall_back(sent) if status == 401 else None
+
+    def shows_certificate(self, server: Server) -> bool:
+        """Return whether connections to a peer have a client certificate."""
+        return server.scheme == "https" and self._given.certificate is not None
 
     def tls(self) -> "ssl.SSLContext":
         """Return the context for the next connection; raises `ValueError` if none was ever good."""

@@ -11,6 +11,8 @@ from ._settings import DEFAULT_HTTP
 
 # The default of `gossamer run`, and those of further peers on a host.
 GOSSIP_PORTS = range(7940, 7961)
+# In TLS 1.3, a client learns of that only after its handshake and its first request.
+MAY_REFUSE_CERTIFICATE = "it closed the connection, and may refuse this client's certificate"
 
 
 class ErrorKind(Enum):
@@ -34,6 +36,10 @@ class ErrorKind(Enum):
 
 class NoPeerReached(Exception):
     """No peer responded; the message lists the addresses with their failures."""
+
+
+class ClosedAfterHandshake(ConnectionError):
+    """A peer has seen a client's certificate, and closed the connection before any response."""
 
 
 class ResponseLost(Exception):

@@ -8,6 +8,7 @@ import json
 import selectors
 import socket
 from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from gossamer import __version__
@@ -15,7 +16,7 @@ from gossamer.peers.inputs import Credentials, Server
 from gossamer.peers.inputs.windows import receive
 
 from ._credential_files import CredentialFiles
-from ._errors import certificate_refusal
+from ._errors import MAY_REFUSE_CERTIFICATE, ClosedAfterHandshake, certificate_refusal
 from ._messages import MAX_BODY_BYTES, ApiRequest, Reply, parse_document
 from ._settings import ConnectionSettings
 
@@ -92,11 +93,23 @@ class Connection:
         target = self.server.path + request.line.target
         head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
         head = f"{request.line.method} {target} HTTP/1.1\r\n{head}\r\n"
-        self.socket.sendall(head.encode("latin-1") + (body or b""))
+        with self._naming_certificate():
+            self.socket.sendall(head.encode("latin-1") + (body or b""))
+
+    @contextmanager
+    def _naming_certificate(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            is_first = not self._status and self._credentials.shows_certificate(self.server)
+            if is_first and not isinstance(error, TimeoutError) and not certificate_refusal(error):
+                raise ClosedAfterHandshake(MAY_REFUSE_CERTIFICATE) from error
+            raise
 
     def read_head(self) -> int:
         """Read the head of a response, and return its status; retry if a new token is refused."""
-        status, request = self._read_final_head(), self._request
+        with self._naming_certificate():
+            status, request = self._read_final_head(), self._request
         if request is None:
             return status
         previous = self._credentials.after_response(self.sent_with, request.line.path, status)

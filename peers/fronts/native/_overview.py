@@ -218,9 +218,11 @@ class View:
         readable = {service.name for service in services}
         yield from self._put_members(members, synced, cut_off, failing, readable)
         delays = (each.delay_p50 for each in reversed(self._catalog.convergence()))
+        shown = info.to_json()
+        shown.pop("tokens", None)  # there may be thousands, and pages ask each second
         head = {
             "version": f"{self._life}-{self._version}",
-            "info": info.to_json(),
+            "info": shown,
             "problems": [each.to_json() for each in problems[:PROBLEMS]],
             "problem_count": len(problems),
             "delay": next(filter(None, delays), None),

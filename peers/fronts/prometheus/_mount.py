@@ -29,7 +29,7 @@ from gossamer.peers.model import (
     read_region,
     split_name,
 )
-from gossamer.peers.model.api import Catalog, Metric, Operator
+from gossamer.peers.model.api import Catalog, Metric, Operator, gauge
 from gossamer.peers.system.http import (
     Contract,
     HttpError,
@@ -261,6 +261,11 @@ METRICS = Contract(
     answer=str,
     content_type="text/plain",
 )
+_TOKEN_USE = gauge(
+    "token_last_use_timestamp_seconds",
+    "seconds",
+    "When a token was last used at this peer; 0 if it is unused since the start.",
+)
 Expose = Callable[[Iterable[Metric], str], Awaitable[Response]]
 
 
@@ -288,7 +293,7 @@ class MetricsMount:
         is_peer_only = read_flag(request.arguments, "peer_only")
 
         async def respond() -> Response:
-            response = await expose_metrics(catalog, turn, accepted)
+            response = await expose_metrics(catalog, turn, accepted, self._private_metrics())
             if is_peer_only:
                 return response
             async with turn:
@@ -296,6 +301,10 @@ class MetricsMount:
             return Response(200, series + response.body, response.content_type)
 
         return Pending(respond, abandoned=False)
+
+    def _private_metrics(self) -> Iterable[Metric]:
+        """Return none, since anyone may read the port of the probes."""
+        return ()
 
     async def _service_series(self, catalog: Catalog) -> bytes:
         info = None if self._operator is None else self._operator.info()
@@ -336,20 +345,27 @@ class PrometheusMount(MetricsMount):
         )
         return [*super().routes(catalog), discovery]
 
+    def _private_metrics(self) -> Iterator[Metric]:
+        tokens = {} if self._operator is None else self._operator.info().tokens
+        for name, used in tokens.items():
+            yield Metric(replace(_TOKEN_USE, labels=(("token", name),)), int(used or 0))
+
 
 def _scope(request: Request) -> tuple[str, str]:
     """Services may have full names, of several namespaces; the catalog checks each one."""
     return reading(request) if request.namespace else reading_any(request)
 
 
-async def expose_metrics(catalog: Catalog, turn: trio.Lock, accepted: str) -> Response:
+async def expose_metrics(
+    catalog: Catalog, turn: trio.Lock, accepted: str, more: Iterable[Metric] = ()
+) -> Response:
     """Return all metrics of a peer, in the format that an `Accept` header asks for."""
     # Only peers that are scraped import prometheus-client. The import takes 0.1 s, and runs in
     # a thread so that other tasks can run meanwhile.
     write = await trio.to_thread.run_sync(_load)
     # One answer at a time: otherwise a hundred could each write a slice in the same pass.
     async with turn:
-        return await write(catalog.metrics(), accepted)
+        return await write((*catalog.metrics(), *more), accepted)
 
 
 def _load() -> Expose:

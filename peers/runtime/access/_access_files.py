@@ -15,11 +15,12 @@ import trio
 
 from gossamer.peers.inputs.watched_files import POLL_INTERVAL, WatchedFiles
 from gossamer.peers.model import ConfigError
+from gossamer.peers.runtime.health import CheckContexts
 from gossamer.peers.runtime.settings import PeerConfig, exposed_apis
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import BRIEF_BLOCK, FileThreads, FileTimeout
 
-from ._token_file import Tokens, read_certificates, read_tokens
+from ._token_file import Tokens, read_certificates, read_check_certificates, read_tokens
 
 if TYPE_CHECKING:
     from ._expiry import Expiry
@@ -101,6 +102,14 @@ def watch_tls(config: PeerConfig) -> WatchedFiles[Tls] | None:
     watched = WatchedFiles(paths, read, invalid=ConfigError, clock=monotonic, peer=config.name)
     _warn_if_public(key, config.name)
     return watched
+
+
+def watch_check_tls(config: PeerConfig) -> WatchedFiles[CheckContexts]:
+    """Read the certificate files of health checks; raises `ConfigError`."""
+    files = [_path(each) for each in (config.check_cert, config.check_key, config.check_ca)]
+    paths = [path for path in files if path is not None]
+    read = partial(read_check_certificates, *files)
+    return WatchedFiles(paths, read, invalid=ConfigError, clock=monotonic, peer=config.name)
 
 
 def _read_tls(certificate: Path, key: Path, authority: Path | None) -> Tls:

@@ -3,6 +3,7 @@
 import binascii
 import secrets
 import ssl
+import time
 from base64 import b64decode
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
@@ -13,6 +14,7 @@ from urllib.parse import unquote_to_bytes
 
 import trio
 
+from gossamer.gossip import BoundedMap
 from gossamer.peers.model import Registration
 from gossamer.peers.model.api import Catalog, KeyListing, Operator
 from gossamer.peers.runtime.settings import PeerConfig
@@ -34,6 +36,10 @@ if TYPE_CHECKING:
     from gossamer.peers.system.log.audit import AuditLog
 
     from ._expiry import Expiry
+
+# More than a token file can hold, so that only removed secrets are forgotten.
+_MAX_USES = 1 << 16
+_NO_SCOPES = Scopes()
 
 
 class Authenticator:
@@ -60,6 +66,7 @@ class Authenticator:
             peer_runs_scripts=config.allow_scripts,
         )
         self._aliases: dict[bytes, Callable[[], str]] = {}
+        self._last_used = BoundedMap[bytes, float](_MAX_USES)
         self._needs_certificate = config.http_client_ca is not None
         self._connections: dict[trio.CancelScope, Callable[[], bool]] = {}
         threads = threads or FileThreads()
@@ -86,6 +93,11 @@ class Authenticator:
     def knows(self, token: str) -> bool:
         """Return whether the token file has a token."""
         return self._tokens is not None and self._tokens.get().find(token.encode()) is not None
+
+    def last_uses(self) -> dict[str, float | None]:
+        """Return when each credential of the token file was last used, by its label."""
+        credentials = () if self._tokens is None else self._tokens.content.credentials
+        return {each.label: self._last_used.get(each.digest) for each in credentials}
 
     @property
     def expiry(self) -> "Expiry | None":
@@ -126,17 +138,19 @@ class Authenticator:
         if authorization:
             if current_token := self._aliases.get(authorization):
                 authorization = f"Bearer {current_token()}".encode()
-            given = _credentials(authorization)
-            token = None if given is None else tokens.find(*given)
-            if token is None:
-                raise self._caller(None, Scopes(), client.address).refuse(
+            secret = _secret_in(authorization)
+            credential = None if secret is None else tokens.find(secret)
+            if credential is None:
+                raise self._caller(None, _NO_SCOPES, client.address).refuse(
                     "The peer does not know this token; check its token file."
                 )
         else:
-            token = tokens.certified(names)
-        if token is None:
-            return self._caller(certificate, tokens.anonymous, client.address)
-        return self._caller(token.name, token.scopes, client.address)
+            credential = tokens.certified(names) or tokens.anonymous
+        if credential is None:
+            return self._caller(certificate, _NO_SCOPES, client.address)
+        self._last_used.keep(credential.digest, time.time())
+        name = certificate if credential is tokens.anonymous else credential.name
+        return self._caller(name, credential.scopes, client.address)
 
     def encryption(self, protocol: str = "http/1.1") -> ssl.SSLContext | None:
         """Return how the next connection is encrypted, for gRPC with `h2`; None for plain text."""
@@ -190,16 +204,16 @@ def _in_query(query: str, name: str) -> bytes:
     return unquote_to_bytes(rest.partition("&")[0]) if rest else b""
 
 
-def _credentials(authorization: bytes) -> tuple[bytes, str | None] | None:
-    """Return a token, and the name that is given with it; None if there is no token."""
+def _secret_in(authorization: bytes) -> bytes | None:
+    """Return the bearer token or the password; a user name is ignored."""
     scheme, _, value = authorization.strip().partition(b" ")
     value = value.strip()
     if scheme.lower() == b"bearer":
-        return value, None
+        return value
     if scheme.lower() != b"basic":
         return None
     try:
-        name, colon, secret = b64decode(value, validate=True).partition(b":")
+        _, colon, secret = b64decode(value, validate=True).partition(b":")
     except binascii.Error:
         return None
-    return (secret, name.decode("utf-8", "replace") or None) if colon else None
+    return secret if colon else None

@@ -19,6 +19,7 @@ import secrets
 import ssl
 import stat
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from copy import copy
 from functools import partial
 from glob import escape
 from hashlib import blake2b
@@ -36,6 +37,7 @@ from gossamer.peers.model import (
     check_visible,
     parse_toml,
 )
+from gossamer.peers.runtime.health import CheckContexts, create_contexts
 from gossamer.peers.runtime.settings import place_of
 from gossamer.peers.system.files import SecretFiles, locked_directory, read_file, write_whole
 from gossamer.peers.system.http import Scopes
@@ -67,6 +69,7 @@ _INCLUDES = {
         *("register:*", "register:*/*", "traffic:*", "traffic:*/*"),
     ),
 }
+_HASH_KEY = secrets.token_bytes(32)
 _FILES = SecretFiles(
     "http_token_file",
     "token file",
@@ -85,6 +88,18 @@ class Token:
     certificate: str | None = None
 
 
+@frozen
+class Credential:
+    """One way to act as an entry: a secret, its certificate, or nothing for `[anonymous]`."""
+
+    name: str
+    scopes: Scopes
+    label: str
+    """The name; if the entry has several, also `:1` for its first secret, or `:certificate`."""
+    digest: bytes
+    """The same after any edit of the file that keeps this credential."""
+
+
 class Tokens:
     """The tokens of one file.
 
@@ -93,30 +108,46 @@ class Tokens:
     """
 
     def __init__(self, tokens: Collection[Token]) -> None:
-        self._key = secrets.token_bytes(32)
-        self._by_hash = {self._hash(each): token for token in tokens for each in token.secrets}
-        self._by_certificate = {each.certificate: each for each in tokens if each.certificate}
-        self.anonymous = next((each.scopes for each in tokens if each.name == ANONYMOUS), Scopes())
-        """The scopes of callers without a token."""
+        self.credentials: list[Credential] = []
+        self._by_hash: dict[bytes, Credential] = {}
+        self._by_certificate: dict[str, Credential] = {}
+        self.anonymous: Credential | None = None
+        """That of callers without a token."""
+        for token in tokens:
+            for place, secret in enumerate(token.secrets, 1):
+                credential = self._add(token, str(place), secret)
+                self._by_hash.setdefault(credential.digest, credential)
+            # No secret has a space.
+            if name := token.certificate:
+                self._by_certificate[name] = self._add(token, "certificate", f" {name}".encode())
+            if token.name == ANONYMOUS:
+                self.anonymous = self._add(token, "", b" ")
+
+    def _add(self, token: Token, which: str, identity: bytes) -> Credential:
+        has_several = len(token.secrets) + bool(token.certificate) > 1
+        label = f"{token.name}:{which}" if has_several else token.name
+        # Open streams are checked once for each object of scopes, and each check counts as a use.
+        self.credentials.append(Credential(token.name, copy(token.scopes), label, _hash(identity)))
+        return self.credentials[-1]
 
     def anonymous_scopes(self) -> list[str]:
         """Return the scopes of callers without a token, except those that others include."""
-        scopes = self.anonymous.texts
+        scopes = () if self.anonymous is None else self.anonymous.scopes.texts
         included = {part for scope in scopes for part in _INCLUDES.get(scope, ())}
         return [scope for scope in scopes if scope not in included]
 
-    def find(self, secret: bytes, name: str | None = None) -> Token | None:
-        """Return the token with this secret, and with this name if one is given."""
-        found = self._by_hash.get(self._hash(secret))
-        return None if found is None or name not in (None, found.name) else found
+    def find(self, secret: bytes) -> Credential | None:
+        """Return the credential with this secret."""
+        return self._by_hash.get(_hash(secret))
 
-    def certified(self, names: Iterable[str]) -> Token | None:
-        """Return the token of a certificate that has these names."""
+    def certified(self, names: Iterable[str]) -> Credential | None:
+        """Return the credential of a certificate that has these names."""
         known = self._by_certificate
         return next((known[name] for name in names if name in known), None)
 
-    def _hash(self, secret: bytes) -> bytes:
-        return blake2b(secret, key=self._key).digest()
+
+def _hash(secret: bytes) -> bytes:
+    return blake2b(secret, key=_HASH_KEY).digest()
 
 
 def read_tokens(path: str | os.PathLike[str], *, exposes_handlers: bool = False) -> Tokens:
@@ -276,7 +307,7 @@ def _check_different(tokens: Iterable[Token]) -> None:
                 raise BadInput(token.name, f"[{other}] and [{token.name}] have the same token")
 
 
-# The certificate of the HTTP interface, and the authority of its clients' certificates.
+# The certificates and authorities of the HTTP interface, and those of health checks.
 
 
 def read_certificates(certificate: Path, key: Path, client_ca: Path | None) -> ssl.SSLContext:
@@ -285,16 +316,10 @@ def read_certificates(certificate: Path, key: Path, client_ca: Path | None) -> s
     With `client_ca`, clients may show certificates of that authority.
     Raises `ConfigError` that names the setting, the file, and the fault.
     """
-    _check_readable("http_cert", certificate)
-    _check_readable("http_key", key)
     context = StandardContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1"])
-    try:
-        # Without a password, OpenSSL would ask for one at the terminal.
-        context.load_cert_chain(certificate, key, password="")
-    except (OSError, ValueError) as error:
-        raise _explain(certificate, key, error) from None
+    _load_identity(context, "http", certificate, key)
     if client_ca is not None:
         _load_authority(context, "http_client_ca", client_ca)
         # A missing certificate is refused in HTTP: clients show that better than an error of TLS.
@@ -302,18 +327,37 @@ def read_certificates(certificate: Path, key: Path, client_ca: Path | None) -> s
     return context
 
 
-def _explain(certificate: Path, key: Path, error: Exception) -> ConfigError:
-    if isinstance(error, ssl.SSLError) and error.reason == "KEY_VALUES_MISMATCH":
-        return ConfigError(
-            "http_key",
-            f"http_key {key} does not belong to http_cert {certificate}: give the key with which"
-            " the certificate was made; the server's own certificate must come first in its file",
-        )
-    _load_authority(StandardContext(ssl.PROTOCOL_TLS_SERVER), "http_cert", certificate)
-    return ConfigError(
-        "http_key",
-        f"http_key {key} has no usable private key: it must be in PEM, without a passphrase",
-    )
+def read_check_certificates(
+    certificate: Path | None, key: Path | None, ca: Path | None
+) -> CheckContexts:
+    """Return the TLS contexts of health checks; raises `ConfigError` as `read_certificates`."""
+    contexts = create_contexts()
+    for context in contexts.values():
+        if certificate is not None and key is not None:
+            _load_identity(context, "check", certificate, key)
+        if ca is not None:
+            _load_authority(context, "check_ca", ca)
+    return contexts
+
+
+def _load_identity(context: ssl.SSLContext, prefix: str, certificate: Path, key: Path) -> None:
+    """Load the files of the settings `PREFIX_cert` and `PREFIX_key`."""
+    cert_field, key_field = f"{prefix}_cert", f"{prefix}_key"
+    _check_readable(cert_field, certificate)
+    _check_readable(key_field, key)
+    try:
+        # Without a password, OpenSSL would ask for one at the terminal.
+        context.load_cert_chain(certificate, key, password="")
+    except (OSError, ValueError) as error:
+        if isinstance(error, ssl.SSLError) and error.reason == "KEY_VALUES_MISMATCH":
+            problem = (
+                f"does not belong to {cert_field} {certificate}: give the key with which the"
+                " certificate was made; the peer's own certificate must come first in its file"
+            )
+        else:
+            _load_authority(StandardContext(ssl.PROTOCOL_TLS_SERVER), cert_field, certificate)
+            problem = "has no usable private key: it must be in PEM, without a passphrase"
+        raise ConfigError(key_field, f"{key_field} {key} {problem}") from None
 
 
 def _load_authority(context: ssl.SSLContext, field: str, path: Path) -> None:

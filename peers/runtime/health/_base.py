@@ -1,5 +1,7 @@
 """The errors and the addresses that all kinds of health checks share."""
 
+import ssl
+from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Protocol
@@ -29,6 +31,12 @@ class InMemoryHost(Protocol):
 
 checking_host = ContextVar[InMemoryHost | None]("checking_host", default=None)
 """In the task of a check: its peer's host, if that is in a test mesh."""
+
+type CheckContexts = Mapping[tuple[bool, str | None], ssl.SSLContext]
+"""The TLS contexts of checks, by `verify` and ALPN protocol."""
+
+checking_tls = ContextVar[Callable[[], CheckContexts] | None]("checking_tls", default=None)
+"""In the task of a check: returns its peer's current contexts, if that has files for them."""
 
 
 def describe(error: BaseException) -> str:

@@ -6,6 +6,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache, partial
+from itertools import product
 from pathlib import Path
 
 import trio
@@ -27,7 +28,15 @@ from gossamer.peers.model import (
 from gossamer.peers.system.files import read_file
 from gossamer.peers.system.process.commands import describe_status, run_command
 
-from ._base import CheckAddress, CheckFailed, CheckWarning, checking_host, show
+from ._base import (
+    CheckAddress,
+    CheckContexts,
+    CheckFailed,
+    CheckWarning,
+    checking_host,
+    checking_tls,
+    show,
+)
 from ._tcp_stream import TcpStream
 
 
@@ -87,7 +96,8 @@ def encrypt(
     plain: trio.abc.Stream, host: str, *, verify: bool, protocol: str | None = None
 ) -> "trio.SSLStream[trio.abc.Stream]":
     """Return the stream with TLS; the handshake comes with the first use."""
-    context = _context(verify, protocol)
+    current = checking_tls.get()
+    context = _context(verify, protocol) if current is None else current()[verify, protocol]
     return trio.SSLStream(plain, context, server_hostname=host, https_compatible=True)
 
 
@@ -97,9 +107,12 @@ def reason(error: OSError) -> str:
     return (describe_errno(code) if code > 0 else error.strerror or str(error)).lower()
 
 
-# Reading the certificates of all authorities takes 10 ms.
-@lru_cache
-def _context(verify: bool, protocol: str | None) -> ssl.SSLContext:
+def create_contexts() -> CheckContexts:
+    """Return new contexts for all kinds of checks, to which the caller can add certificates."""
+    return {kind: _create_context(*kind) for kind in product((True, False), (None, "h2"))}
+
+
+def _create_context(verify: bool, protocol: str | None) -> ssl.SSLContext:
     context = client_context()
     if not verify:
         context.check_hostname = False
@@ -108,6 +121,9 @@ def _context(verify: bool, protocol: str | None) -> ssl.SSLContext:
         context.set_alpn_protocols([protocol])
     return context
 
+
+# Reading the certificates of all authorities takes 10 ms.
+_context = lru_cache(_create_context)
 
 # In seconds: no answer in this time counts as a pass. For a closed port the host answers sooner.
 _PATIENCE = 1.0

@@ -216,6 +216,10 @@ class Security:
         ring = self.keys.ring
         return describe_security(self._config, ring, self.access, others_accept_plain=plain)
 
+    def token_uses(self) -> dict[str, float | None]:
+        """Return when each token was last used; empty without a token file."""
+        return {} if self.access is None else self.access.last_uses()
+
     def metrics(self) -> Iterator[Metric]:
         """Yield the end of the certificates; there is no series if it is unknown."""
         expiry = None if self.access is None else self.access.expiry

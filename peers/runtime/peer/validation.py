@@ -74,6 +74,10 @@ async def file_errors(
 
         await checks.run(watch_tokens, config.http_token_file)
         await checks.run(watch_tls, config.http_cert, config.http_key, config.http_client_ca)
+    if config.check_cert is not None or config.check_ca is not None:
+        from gossamer.peers.runtime.access import watch_check_tls
+
+        await checks.run(watch_check_tls, config.check_cert, config.check_key, config.check_ca)
     for field, file in _seed_files(config):
         await checks.run(partial(_check_seed_file, field, file), file)
     await checks.run(_check_data_dir, config.data_dir)

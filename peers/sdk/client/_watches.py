@@ -16,12 +16,12 @@ from gossamer.peers.api_client import (
     Reply,
     StreamEvent,
 )
-from gossamer.peers.inputs import Json, Server, routes
+from gossamer.peers.inputs import Credentials, Json, Server, routes
 from gossamer.peers.model import HistoryEvent, KeyValue, Lookup
 from gossamer.peers.model.broadcasts import Broadcast
 
 from ._failover import PeerFailover
-from ._httpx_transport import ASYNC_ERRORS, failure_of, reply_of, request_of
+from ._httpx_transport import ASYNC_ERRORS, CurrentToken, failure_of, reply_of, request_of
 from ._kv_requests import value_of
 
 
@@ -42,7 +42,15 @@ class WatchSource[Found](NamedTuple):
 class _ResumedStream[Found]:
     """A stream of events from one peer; if that peer stops, the next one continues it."""
 
-    def __init__(self, peers: PeerFailover, stream: WatchSource[Found], timeout: float) -> None:
+    def __init__(
+        self,
+        auth: httpx.Auth | None,
+        peers: PeerFailover,
+        stream: WatchSource[Found],
+        timeout: float,
+    ) -> None:
+        self._credentials = auth.credentials if isinstance(auth, CurrentToken) else None
+        self._offered: Credentials | None = None
         self._peers = peers
         self._stream = stream
         asked = stream.request
@@ -58,8 +66,14 @@ class _ResumedStream[Found]:
 
     def _request(self, server: Server) -> dict[str, Any]:
         self._server = server
+        if self._credentials is not None:
+            self._offered = self._credentials.current()
         self._stream.before_request()
         return {**request_of(self._events.begin(), server), "timeout": self._timeout}
+
+    def _has_old_token(self) -> bool:
+        """Whether to open the stream again, so that the peer sees the old token fall out of use."""
+        return self._credentials is not None and self._offered != self._credentials.current()
 
     # One at a time, so that the position of the stream is that of its reader.
     def _read_event(self) -> bool:
@@ -84,7 +98,7 @@ class ClientFollowing[Found](_ResumedStream[Found]):
     def __init__(
         self, http: httpx.Client, peers: PeerFailover, stream: WatchSource[Found], timeout: float
     ) -> None:
-        super().__init__(peers, stream, timeout)
+        super().__init__(http.auth, peers, stream, timeout)
         self._http = http
         self._response: httpx.Response | None = None
         self._chunks: Generator[bytes] | None = None
@@ -108,6 +122,8 @@ class ClientFollowing[Found](_ResumedStream[Found]):
     def _advance(self) -> None:
         if self._read_event():
             return
+        if self._has_old_token():
+            self._end()
         if self._chunks is None:
             self._open()
         chunk = None
@@ -211,7 +227,7 @@ class AsyncClientFollowing[Found](_ResumedStream[Found]):
         stream: WatchSource[Found],
         timeout: float,
     ) -> None:
-        super().__init__(peers, stream, timeout)
+        super().__init__(http.auth, peers, stream, timeout)
         self._http = http
         self._response: httpx.Response | None = None
         self._chunks: AsyncGenerator[bytes] | None = None
@@ -235,6 +251,8 @@ class AsyncClientFollowing[Found](_ResumedStream[Found]):
     async def _advance(self) -> None:
         if self._read_event():
             return
+        if self._has_old_token():
+            await self._end()
         if self._chunks is None:
             await self._open()
         assert self._chunks is not None

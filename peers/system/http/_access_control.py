@@ -182,6 +182,8 @@ class Caller:
             return
         verb, name = _of_traffic(verb, name)
         scope = f"{verb}:{name}" if name and (verb, name) != _READ_ANY else verb
+        if scope.endswith(":"):
+            scope += " (all keys)"
         if self.name is None:
             raise self.refuse(f"This needs a token with the scope {scope}; send one.")
         raise self.refuse(f"{self.name} may not do this; it needs the scope {scope}.")

@@ -26,7 +26,7 @@ from ._router import Scope, reading
 _ANONYMOUS = Caller(None, Scopes())
 # Seconds between two checks of a caller whose answer lasts.
 _CHECK_AGAIN = 1.0
-# Of all lasting answers to one token, only the one that holds its lock wakes up for the checks.
+# Of all lasting answers to one secret, only the one that holds its lock wakes up for the checks.
 # A token file that is read again has new objects for all scopes.
 _CHECKING = WeakValueDictionary[Scopes, trio.Lock]()
 

@@ -22,6 +22,7 @@ _log = logging.getLogger("gossamer.http")
 
 _REASONS = {status.value: status.phrase.encode() for status in HTTPStatus}
 _WITHOUT_CONTENT = frozenset({HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED})
+_DENIED = frozenset({HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN})
 # For requests that are not HTTP, or whose head did not arrive.
 _NO_MOUNT = "none"
 
@@ -160,7 +161,9 @@ class RefusalWords:
         """Return a refusal in the form of the request's API."""
         mounted = self._mount()
         response = mounted.refuse(error)
-        if mounted.remedies.reported_as and not error.is_transient:
+        # A page asks before its login too.
+        is_denial = error.status in _DENIED and not self.for_page
+        if (mounted.remedies.reported_as or is_denial) and not error.is_transient:
             self._report(mounted, error, response.status)
         if self.for_page:
             # The browser would ask its user for a name and a password, and the page would wait.
@@ -177,6 +180,9 @@ class RefusalWords:
         endpoint, has_route = mounted.endpoint(method, segments) if segments else ("no path", False)
         if status == HTTPStatus.NOT_FOUND and has_route:
             return  # such as a missing key, or a heartbeat before a registration
+        if not mounted.remedies.reported_as:
+            self._site.refusals.note_denial(endpoint, str(status), str(error), caller=self._caller)
+            return
         self._site.refusals.note(
             mounted.remedies.reported_as,
             endpoint,

@@ -134,8 +134,8 @@ class TlsStream(trio.abc.HalfCloseableStream):
             with self._explained():
                 await self._tls.do_handshake()
         except trio.BrokenResourceError as error:
-            # Only for this cause, which all peers share: after an alert, an `AsyncClient` before
-            # 0.17.0 does not try its next peer.
+            # Only for this cause, which all peers share. Otherwise the next peer may accept the
+            # client, which fails over after a closed connection, but may give up at an alert.
             if getattr(error.__cause__, "verify_code", None) == _CERT_HAS_EXPIRED:
                 await self._send_alert()
             raise

@@ -220,7 +220,7 @@ def test_a_name_stands_for_the_address_that_is_given_with_it() -> None:
         (f"bearer  {READER}", 200),
         (f"Basic {b64encode(f'reader:{READER}'.encode()).decode()}", 200),
         (f"Basic {b64encode(f':{READER}'.encode()).decode()}", 200),
-        (f"Basic {b64encode(f'orders:{READER}'.encode()).decode()}", 401),
+        (f"Basic {b64encode(f'anyone:{READER}'.encode()).decode()}", 200),
         (f"Basic {b64encode(READER.encode()).decode()}", 401),
         ("Basic %%%", 401),
         (f"Bearer {READER[:-1]}", 401),
@@ -231,7 +231,7 @@ def test_a_name_stands_for_the_address_that_is_given_with_it() -> None:
     ],
 )
 async def test_how_a_token_travels(wire: Wire, given: str, status: int) -> None:
-    """A token is a bearer token, or a password whose user name is the token's name or empty."""
+    """A token is a bearer token, or a password with any user name."""
     reply = await wire.get("/v1/services", Authorization=given)
     assert reply.status == status
     # Liveness probes send no token, and a wrong one does not matter there.
@@ -332,7 +332,7 @@ async def test_eurekas_clients_have_tokens_in_their_urls(tmp_path: Path) -> None
         async with serve_lab(front.server(peer)) as lab:
             wire = lab.connect()
             for name, app, status, says in (
-                (f"orders:{ORDERS}", "ORDERS", 204, ""),
+                (f"user:{ORDERS}", "ORDERS", 204, ""),
                 (f"orders:{ORDERS}", "PAYMENTS", 403, "it needs the scope register:payments"),
                 ("orders:wrong", "ORDERS", 401, "The peer does not know this token"),
             ):

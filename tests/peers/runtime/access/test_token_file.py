@@ -67,7 +67,7 @@ def test_the_documented_files_are_read(tmp_path: Path) -> None:
     page = manual_page("security.md").read_text()
     first, second = re.findall(r"```toml\n(.*?)```", page, re.DOTALL)
     tokens = read_tokens(write(tmp_path / "tokens.toml", first + second))
-    assert tokens.anonymous.allow("register", "orders")
+    assert tokens.anonymous.scopes.allow("register", "orders")
 
 
 @pytest.mark.parametrize(
@@ -84,7 +84,7 @@ def test_only_its_own_scope_allows_a_broadcast(
     """Tokens from before there were handlers cannot run them."""
     tokens = read_tokens(write(tmp_path / "tokens.toml", f"[anonymous]\nscopes = [{scopes}]"))
     names = ["deploy-web", "flush"]
-    assert [each for each in names if tokens.anonymous.allow("broadcast", each)] == allowed
+    assert [each for each in names if tokens.anonymous.scopes.allow("broadcast", each)] == allowed
 
 
 def allows(gatekeeper: Authenticator, secret: str) -> bool:

@@ -5,6 +5,7 @@ import logging
 import signal
 from contextlib import ExitStack
 from pathlib import Path
+from secrets import token_hex
 
 import anyio
 import pytest
@@ -156,6 +157,59 @@ def test_the_error_says_that_the_clients_own_certificate_has_expired(config, con
             connect()()
         result = gossamer("info", http=f"https://{peer.info().http_address}")
     assert (result.code, "certificate has expired; renew" in result.err) == (3, True)
+
+
+def test_the_error_names_a_certificate_that_the_peer_refuses(config):
+    write("client.pem", identity("stranger").pem)
+    with run_in_thread(config) as peer:
+        result = gossamer("info", http=f"https://{peer.info().http_address}")
+    assert (result.code, "start one" in result.err) == (3, False)
+    assert "may refuse the certificate client.pem" in " ".join(result.err.split())
+
+
+def assert_only_the_new_token_is_used(peer, read):
+    """Each `read` lets a stream get a change."""
+    write("token", NEW.encode())
+
+    def is_old_one_unused():
+        read()
+        before = peer.info().tokens
+        read()
+        after = peer.info().tokens
+        return after["ops:1"] == before["ops:1"] and after["ops:2"] != before["ops:2"]
+
+    eventually(is_old_one_unused, LIMIT)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_watch_leaves_its_old_token_before_that_is_revoked(config, is_async):
+    with run_in_thread(config) as peer, ExitStack() as stack:
+        if is_async:
+            client, runner = AsyncClient.from_env(), stack.enter_context(asyncio.Runner())
+            watch = client.kv.watch("k")
+            stack.callback(lambda: (runner.run(watch.aclose()), runner.run(client.aclose())))
+        else:
+            watch = stack.enter_context(stack.enter_context(Client.from_env()).kv.watch("k"))
+
+        def read():
+            written = peer.kv.put("k", "v")
+            assert (runner.run(anext(watch)) if is_async else next(watch)).stamp == written.stamp
+
+        read()
+        assert_only_the_new_token_is_used(peer, read)
+
+
+@pytest.mark.processes
+def test_a_streaming_command_leaves_its_old_token_before_that_is_revoked(config):
+    with run_in_thread(config) as peer, spawn("kv", "watch") as process, ExitStack() as stack:
+        stack.callback(process.kill)
+
+        def read():
+            peer.kv.put("k", value := token_hex(4))
+            assert value in process.stdout.readline()
+
+        read()
+        assert_only_the_new_token_is_used(peer, read)
 
 
 def test_a_client_may_get_its_new_token_before_the_peer(config, connect):

@@ -26,8 +26,7 @@ _URGENT = 7
 _ACCUSERS = 64
 # The share of a period in which probes start, as in gossip/membership/_probe_schedule.py.
 _PROBE_WINDOW = 0.4
-# Seconds from the end of a lifeline to the first ping, as in gossip/membership/_lifelines.py.
-_RESPONDER_WAITS = 0.0
+# Seconds from the end of a lifeline to its initiator's probe: gossip/membership/_lifelines.py.
 _INITIATOR_WAITS = 0.05
 # Times that a process wakes until a kill is proven: the stream's end, the timer, two refusals, the
 # relay's request and refusal, and its report.
@@ -105,7 +104,7 @@ def _lifeline_probes(
 ) -> tuple[Seconds, NDArray[np.int64]]:
     """Return the times of the probes that a killed peer's lifelines start, and their peers."""
     # In a settled mesh, each peer has opened one lifeline and accepted one.
-    waits = np.array([_RESPONDER_WAITS, _INITIATOR_WAITS])
+    waits = np.array([0.0, _INITIATOR_WAITS])
     watchers = (victim + rng.integers(1, len(living), len(waits))) % len(living)
     times = waits + journey.streamed(rng, np.full(len(waits), victim), watchers)
     return times[living[watchers]], watchers[living[watchers]]

@@ -44,7 +44,8 @@ def asgi():
 """
 _COMMANDS = {
     # Not `-m gunicorn`, which SIGUSR2 would start again as a script.
-    "gunicorn": "run_gunicorn shop:wsgi() --bind 127.0.0.1:{port} --workers {workers} -t 120",
+    "gunicorn": "run_gunicorn shop:wsgi() --bind 127.0.0.1:{port} --workers {workers} -t 120"
+    " --pid pid",
     "uvicorn": "uvicorn --factory shop:asgi --port {port} --workers {workers}"
     " --timeout-worker-healthcheck 90",
     "granian": "granian --factory shop:asgi --interface asgi --port {port} --workers {workers}",
@@ -57,7 +58,7 @@ class KeptServer:
     """The service `shop`, with the instance `one`."""
 
     def __init__(self, directory, start):
-        self._directory, self._start, self._port = directory, start, free_port()
+        self.directory, self._start, self._port = directory, start, free_port()
         (directory / "shop.py").write_text(_APPLICATION.format(port=self._port))
         (directory / "run_gunicorn.py").write_text("from gunicorn.app.wsgiapp import run\nrun()")
         (directory / "run_uwsgi.py").write_text("from pyuwsgi import run\nrun()")
@@ -65,7 +66,7 @@ class KeptServer:
     def configure(self, **settings):
         """Set the `PeerConfig` of the workers that start from now on."""
         settings = {"bind": "127.0.0.1:0", **settings}
-        (self._directory / "settings.json").write_text(json.dumps(settings))
+        (self.directory / "settings.json").write_text(json.dumps(settings))
 
     def start(self, server="gunicorn", workers=2):
         self.master = self._start(

@@ -149,6 +149,11 @@ def test_a_peer_with_one_port_gets_no_keeper() -> None:
         keeper_settings(PeerConfig(bind="0.0.0.0:7941"))
 
 
+def test_a_keeper_gets_the_certificate_of_checks_only_if_there_is_one() -> None:
+    assert keeper_settings(PeerConfig(check_ca="/ca.pem"))["check_ca"] == "/ca.pem"
+    assert "check_ca" not in keeper_settings(PeerConfig())
+
+
 def _has_ended(peer: ThreadedPeer, name: str) -> bool:
     return any(each.name == name and each.status in {"left", "dead"} for each in peer.members())
 

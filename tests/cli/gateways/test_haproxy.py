@@ -72,7 +72,7 @@ def test_states_and_weights_follow_those_of_instances() -> None:
         "10.0.0.1:5": HaproxyServer("maint", 1),
         "10.0.0.8:7": HaproxyServer("ready", 1),
     }
-    assert servers_of(up[1:], up[1:]) == {"10.0.0.1:2": HaproxyServer("ready", 1)}
+    assert servers_of(up[1:], up[1:]) == {"10.0.0.1:2": HaproxyServer("ready", 64)}
 
 
 def test_a_backend_is_brought_in_line() -> None:

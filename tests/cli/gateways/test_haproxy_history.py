@@ -142,7 +142,8 @@ async def test_servers_converge_with_their_checks(parameters, checks, log, nurse
         for instance in instances:
             if instance.status == "UP":
                 assert (
-                    haproxy.servers[instance.netloc].weight == instance.weight or "agent" in checks
+                    haproxy.servers[instance.netloc].weight == 64 * instance.weight
+                    or "agent" in checks
                 )
         changes = haproxy.changes
         await trio.sleep(0.5)

@@ -1,14 +1,12 @@
 """A canary gets its share through real gateways, which run while its rule changes."""
 
-import http.client
-from collections import Counter
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 
 import pytest
 from real.needed import only_all
 from real.ports import free_address
 from real.processes import eventually
-from vendors.gateway_programs import LIMIT, PROGRAMS, Site, find_program
+from vendors.gateway_programs import FRONTS, LIMIT, PROGRAMS, Site, find_program, responders
 from vendors.xds_programs import ENVOY, Shop
 
 OLD, NEW = ("127.0.0.11", "127.0.0.12"), ("127.0.0.13", "127.0.0.14")
@@ -19,22 +17,9 @@ GATEWAYS = ["haproxy-dns", "haproxy-runtime", "haproxy-agent", "nginx-resolve", 
 
 @pytest.fixture
 def site(peers, tmp_path):
-    flags = "--profile", "local", "--dns", "127.0.0.1:0", "--zone", "near"
+    flags = "--profile", "local", *FRONTS, "--zone", "near"
     with ExitStack() as stack:
         yield Site(tmp_path, peers.mesh(2, *flags), stack)
-
-
-def responders(address, calls):
-    """Count the instances that respond; empty while the gateway starts or reloads."""
-    counts = Counter()
-    with closing(http.client.HTTPConnection(address, timeout=LIMIT)) as connection:
-        try:
-            for _ in range(calls):
-                connection.request("GET", "/", headers={"Host": "orders"})
-                counts[connection.getresponse().read().decode()] += 1
-        except OSError, http.client.HTTPException:
-            return Counter()
-    return counts
 
 
 def assert_shares(peer, gateway):

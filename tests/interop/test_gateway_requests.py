@@ -34,11 +34,13 @@ FILES = {
     "nginx-edge": ["nginx/edge.conf", "nginx/mobile.json", "nginx/partners"],
     "caddy": ["caddy/Caddyfile"],
     "caddy-file": ["caddy/Caddyfile.j2"],
+    "traefik": ["traefik/traefik.yml", "traefik/retries.yml"],
 }
 ALL = tuple(FILES)
 HAPROXY, NGINX, CADDY, EDGE = (
     tuple(kind for kind in ALL if word in kind) for word in ("haproxy", "nginx", "caddy", "edge")
 )
+TRAEFIK = ("traefik",)
 
 AUTHORIZATION = f"Basic {b64encode(b'shop:secret').decode()}"
 CLAIMS = {"X-Forwarded-For": "203.0.113.9", "X-Forwarded-Proto": "https"}
@@ -46,10 +48,15 @@ BEHIND_A_PROXY = (
     ("http-request set-header X-Forwarded-", "# "),
     ("proxy_set_header X-Forwarded-", "# "),
     ("# trusted_proxies PROXY_ADDRESS", "trusted_proxies 127.1.0.0/16"),
+    (
+        "# forwardedHeaders: {trustedIPs: [PROXY_ADDRESS]}",
+        "forwardedHeaders: {trustedIPs: [127.1.0.0/16]}",
+    ),
 )
 SHORT_TIMEOUTS = (
     ("timeout server 30s", "timeout server 1s"),
     ("proxy_connect_timeout 1s;", "proxy_connect_timeout 1s; proxy_read_timeout 1s;"),
+    ("responseHeaderTimeout: 30s", "responseHeaderTimeout: 1s"),
 )
 # Rules for one route of nginx, each where the files' comments put it.
 IN_THE_FIRST = "limit_req zone=few burst=4 nodelay; client_max_body_size 1k;"
@@ -221,10 +228,14 @@ TABLE = {
     "a POST fails": fault("POST", "500", {ALL: (500, 1)}),
     "a payment fails": fault("POST", "500", {ALL: (500, 1)}, service="payments"),
     "a POST crashes": fault("POST", "crash-once", {ALL: (502, 1)}),
-    "a POST hangs": fault("POST", "hang", {HAPROXY + NGINX: (504, 1)}, edits=SHORT_TIMEOUTS),
+    "a POST hangs": fault(
+        "POST", "hang", {HAPROXY + NGINX + TRAEFIK: (504, 1)}, edits=SHORT_TIMEOUTS
+    ),
     "a GET fails": fault("GET", "500", {ALL: (500, 1), HAPROXY: (500, 4)}),
     "a GET crashes": fault("GET", "crash-once", {ALL: (200, 2)}),
-    "a GET hangs": fault("GET", "hang", {HAPROXY: (504, 4), NGINX: (504, 2)}, edits=SHORT_TIMEOUTS),
+    "a GET hangs": fault(
+        "GET", "hang", {HAPROXY: (504, 4), NGINX: (504, 2), TRAEFIK: (504, 3)}, edits=SHORT_TIMEOUTS
+    ),
     "a redirect": row(redirect_target, {ALL: "GATEWAY/items/"}),
     "payments without a slash": row(status, {("nginx-edge",): 301}, path="/payments"),
     "a form": row(submit_form, {ALL: (200, "book")}),
@@ -247,7 +258,7 @@ TABLE = {
     "a claimed address": row(received, {ALL: ["CLIENT", "http"]}, names=FORWARDED, headers=CLAIMS),
     "behind a proxy": row(
         received,
-        {ALL: ["203.0.113.9", "https"], CADDY: ["203.0.113.9, CLIENT", "https"]},
+        {ALL: ["203.0.113.9", "https"], CADDY + TRAEFIK: ["203.0.113.9, CLIENT", "https"]},
         BEHIND_A_PROXY,
         names=FORWARDED,
         headers=CLAIMS,
@@ -330,7 +341,11 @@ def shop(tmp_path_factory):
 
 
 def test_the_table_covers_each_file():
-    shipped = {path for name in ("haproxy", "nginx", "caddy") for path in (DEPLOY / name).iterdir()}
+    shipped = {
+        path
+        for name in ("haproxy", "nginx", "caddy", "traefik")
+        for path in (DEPLOY / name).iterdir()
+    }
     assert shipped == {DEPLOY / file for files in FILES.values() for file in files}
 
 

@@ -1,5 +1,6 @@
 """Gateways with the settings of `deploy/` lose no request, whatever happens to the instances."""
 
+import socket
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
@@ -9,13 +10,13 @@ from typing import get_args
 import httpx
 import jinja2
 import pytest
-from manual import manual_page
+from manual import code_blocks, manual_page
 from real.namespaces import unavailable
 from real.needed import only_all
 from real.ports import free_port
 from real.processes import Peers, eventually
 from real.web_servers import documented, servers_in
-from vendors.gateway_programs import DEPLOY, LIMIT, PROGRAMS, Kind, Load, Site, find_program
+from vendors.gateway_programs import DEPLOY, FRONTS, LIMIT, PROGRAMS, Kind, Load, Site, find_program
 
 from gossamer.cli.gateways._output_file import OutputFile
 from gossamer.cli.gateways._pools import Pools
@@ -30,9 +31,9 @@ ONE, TWO, THREE, FOUR = (f"127.0.0.{number}" for number in (11, 12, 13, 14))
 
 @pytest.fixture
 def site(peers: Peers, tmp_path: Path) -> Iterator[Site]:
-    """Yield two peers that serve DNS, and two instances."""
+    """Yield two peers for gateways, and two instances."""
     with ExitStack() as stack:
-        found = Site(tmp_path, peers.mesh(2, "--profile", "local", "--dns", "127.0.0.1:0"), stack)
+        found = Site(tmp_path, peers.mesh(2, "--profile", "local", *FRONTS), stack)
         found.add(ONE)
         found.add(TWO)
         yield found
@@ -106,8 +107,7 @@ def test_instances_of_weight_0_serve_when_there_are_no_others(site: Site, kind: 
     if find_program(kind) is None:
         pytest.skip(f"needs {PROGRAMS[kind]}")
     for each in (ONE, TWO):
-        fields = {"address": each, "port": site.instance_port, "weight": 0}
-        site.peers[1].register("orders", each, **fields)
+        site.register(each, weight=0)
     site.open_gateway(kind)
     load = Load(site.port)
     eventually(load.works, LIMIT, pause=0.1, what=f"an answer of {kind}")
@@ -258,3 +258,37 @@ def test_haproxy_is_reloaded_without_a_loss(site: Site) -> None:
         assert not load.failures
     finally:
         load.stop()
+
+
+def test_traefik_routes_only_the_service_of_the_guide_that_asks_for_it(site):
+    if find_program("traefik") is None:
+        pytest.skip("needs traefik")
+    site.peers[1].register("payments", ONE, address=ONE, port=site.instance_port)
+    for address in (ONE, TWO):
+        site.deregister(address)
+    (recipe,) = (
+        block for block in code_blocks(manual_page("gateways.md"), "sh") if "traefik." in block
+    )
+    site.open_gateway("traefik")
+    site.shell(recipe.replace("8080", str(free_port())))
+
+    def status(host):
+        with suppress(httpx.ConnectError):
+            return httpx.get(f"http://127.0.0.1:{site.port}", headers={"Host": host}).status_code
+
+    eventually(lambda: status("shop.example") == 200, LIMIT)
+    assert status("payments") == 404
+
+
+def test_traefik_sends_a_post_past_a_closed_port_and_a_silent_host(site):
+    if find_program("traefik") is None:
+        pytest.skip("needs traefik")
+    site.kill(TWO)
+    # With a full backlog, the kernel ignores connections, as a host without power does.
+    silent = THREE, site.instance_port
+    with socket.create_server(silent, backlog=0), socket.create_connection(silent):
+        site.register(THREE)
+        site.open_gateway("traefik")
+        eventually(Load(site.port).works, LIMIT)
+        responses = [httpx.post(f"http://127.0.0.1:{site.port}", timeout=15) for _ in range(3)]
+    assert [response.text for response in responses] == [ONE] * 3

@@ -10,7 +10,7 @@ from real.ports import free_address, free_port
 from real.processes import Peers, eventually
 
 from vendors.eureka_programs import CLIENTS, Program, ends
-from vendors.gateway_programs import DEPLOY, LIMIT, Site
+from vendors.gateway_programs import DEPLOY, LIMIT, ROUTE_TAGS, Site
 
 _FIRST, _SECOND = "127.0.0.11", "127.0.0.12"
 _INSTANCES = {_FIRST: "orders", _SECOND: "orders", "127.0.0.21": "payments"}
@@ -49,8 +49,8 @@ class Shop:
         self._starter = Peers(directory, stack)
         self._owner = self._starter.start("owner")
         for address, service in _INSTANCES.items():
-            self._owner.register(service, address, address=address, port=self._port, ttl=3600)
-        self._addresses = [(free_address(), free_address(), free_address()) for _ in range(2)]
+            self._register(service, address, address, self._port)
+        self._addresses = [[free_address() for _ in range(4)] for _ in range(2)]
         self._peers = [self._start_peer(number) for number in range(2)]
         self._gateway_ports = {}
         eventually(lambda: _responds(f"http://127.0.0.11:{self._port}/echo"), LIMIT)
@@ -81,7 +81,7 @@ class Shop:
     def six_on_one_host(self):
         """Add five instances to the first host; yield those that should get calls."""
         for port in self._spare_ports:
-            self._owner.register("orders", str(port), address=_FIRST, port=port, ttl=3600)
+            self._register("orders", str(port), _FIRST, port)
         try:
             yield self.instances + [f"{_FIRST}:{port}" for port in self._spare_ports]
         finally:
@@ -108,9 +108,13 @@ class Shop:
             for number in numbers:
                 self._peers[number].signal(signal.SIGCONT)
 
+    def _register(self, service, id, address, port):
+        tags = ROUTE_TAGS if service == "orders" else []
+        self._owner.register(service, id, address=address, port=port, tags=tags, ttl=3600)
+
     def _start_peer(self, number):
-        gossip, http, dns = self._addresses[number]
-        flags = "--join", self._owner.gossip, "--dns", dns
+        gossip, http, dns, consul = self._addresses[number]
+        flags = "--join", self._owner.gossip, "--dns", dns, "--consul", consul
         peer = self._starter.start(f"peer-{number}", *flags, bind=gossip, http=http)
         eventually(lambda: peer.lookup("orders") | peer.lookup("payments") == {*_INSTANCES}, LIMIT)
         return peer

@@ -1,0 +1,32 @@
+# Traefik 3.7 or later finds instances through Consul's API.  Start a peer on Traefik's host:
+# gossamer run --consul 127.0.0.1:8500
+
+global:
+  checkNewVersion: false
+  sendAnonymousUsage: false
+
+entryPoints:
+  web:
+    address: 127.0.0.1:8000
+    # Traefik replaces X-Forwarded-For and -Proto.  Behind a proxy that sets them, add:
+    # forwardedHeaders: {trustedIPs: [PROXY_ADDRESS]}
+    http:
+      middlewares: [retry-responses@file, retry-connections@file]
+
+providers:
+  consulCatalog:
+    endpoint:
+      address: 127.0.0.1:8500
+    # Otherwise Traefik polls every 15 s, and still calls an instance after its drain of 3 s.
+    watch: true
+    # Route only the instances that have the tag traefik.enable=true.
+    exposedByDefault: false
+  file:
+    filename: deploy/traefik/retries.yml
+  # After a change of any service, the next one waits this long; the default is 2 s.
+  providersThrottleDuration: 100ms
+
+serversTransport:
+  forwardingTimeouts:
+    dialTimeout: 1s
+    responseHeaderTimeout: 30s  # the longest wait for a response

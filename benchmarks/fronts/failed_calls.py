@@ -108,8 +108,12 @@ class Site:
             FAULTS[fault](self)
             self._await_recovery()
             periods[fault] = began, time.monotonic()
+        last = time.monotonic()
         _wait(programs.TIMEOUT + 1)
-        failures = [start for start, host in self._calls() if host is None and start > first]
+        calls = [(start, host) for start, host in self._calls() if first <= start < last]
+        if len(calls) < 0.99 * (last - first) * programs.CALLS_PER_SECOND:
+            sys.exit("The caller fell behind its rate. Use an idle machine, or fewer --jobs.")
+        failures = [start for start, host in calls if host is None]
         counts = {
             fault: sum(began <= start < ended for start in failures)
             for fault, (began, ended) in periods.items()

@@ -226,7 +226,7 @@ def test_the_command_syncs_only_the_instances_of_its_filter(monkeypatch):
     monkeypatch.setattr(ServiceWatch, "serve", serve)
     monkeypatch.setattr(RuntimeApi, "ask", haproxy.ask)
     assert gossamer("haproxy", "sync", "orders=web", "--tag", "v2").code == 0
-    assert haproxy.servers == {"10.0.0.1:1": Server(1, "ready", {"health"})}
+    assert haproxy.servers == {"10.0.0.1:1": Server(64, "ready", {"health"})}
 
 
 @pytest.mark.parametrize("question", [b"orders/one\n", b"x" * 1024], ids=["line", "too long"])

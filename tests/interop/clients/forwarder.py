@@ -23,11 +23,8 @@ if registry == "eureka":
     )
     asyncio.run(eureka.start())
 
-    async def get(url):
-        return urlopen(url).read()
-
     def call():
-        return asyncio.run(eureka.walk_nodes("orders", "/", walker=get))
+        return asyncio.run(eureka.do_service("orders", "/")).encode()
 
 else:
     from nacos import NacosClient

@@ -215,13 +215,19 @@ async def keep_listed(home: CommandHome, spec: CommandSpec) -> None:
         if spec.check:
             await home.mark_running()
         nursery.start_soon(follow_server, home, spec)
-        while not spec.check:
-            is_visible = await wait_for_port(home, spec)
-            await home.mark_running()
-            if not is_visible:
-                break
-            await wait_for_closed_port(home, spec)
-            await home.mark_down("its port is closed")
+        if not spec.check:
+            await _follow_port(home, spec)
+
+
+async def _follow_port(home: CommandHome, spec: CommandSpec) -> None:
+    """Keep the instance `UP` while its port is open; return if a closing could not be seen."""
+    while True:
+        is_visible = await wait_for_port(home, spec)
+        await home.mark_running()
+        if not is_visible:
+            return
+        await wait_for_closed_port(home, spec)
+        await home.mark_down("its port is closed")
 
 
 async def drain(home: CommandHome, spec: CommandSpec) -> float:

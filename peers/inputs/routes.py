@@ -138,6 +138,11 @@ def clear_status(service: str, id: str) -> RequestLine:
     return RequestLine("DELETE", _instance(service, id, "status"))
 
 
+def instance_topic(service: str, id: str, address: str, port: int) -> str:
+    """Return the topic of `FOLLOW` with which a client says that it renews an instance."""
+    return f"instance:{service}\n{id}\n{address}:{port}"
+
+
 def mark_failing(service: str, id: str) -> RequestLine:
     return RequestLine("PUT", _instance(service, id, "failing"))
 

@@ -26,6 +26,7 @@ add or to drop. So each change is an ordinary request, with its own scopes and l
 
 **Own instances.** With `instance:` and the lines SERVICE, ID and ADDRESS:PORT, a client says that
 it renews this instance, and gets it whenever it changes. So the last of several clients can end it.
+When the last one loses its connection, the peer checks whether the program was killed.
 
 **Partial** topics come whole again later, and until then the client keeps what they lack. A peer
 without seeds is ready at once, although a mesh may find it a moment later.
@@ -58,6 +59,7 @@ from gossamer.peers.system.http import (
 )
 
 from ._attach_session import (
+    Programs,
     Session,
     Sessions,
     Subscribe,
@@ -98,9 +100,10 @@ class FollowMount:
         is_new: Callable[[], bool],
         in_maintenance: Callable[[], bool],
         is_only_member: Callable[[], bool],
+        programs: Programs,
     ) -> None:
         """`is_new` says whether the peer has begun a mesh so lately that another may find it."""
-        self._sessions = Sessions(kv, services, keys, is_new, in_maintenance)
+        self._sessions = Sessions(kv, services, keys, is_new, in_maintenance, programs)
         self._is_new = is_new
         self._is_only_member = is_only_member
         self._hello = {"peer": peer, "life": os.urandom(8).hex(), "regions": True}
@@ -130,8 +133,10 @@ class FollowMount:
         if (why := why_not_ready(catalog)) is not None:
             raise HttpError(503, f"This peer is not ready: {why}.")
         wake = Wake()
+        paused: Session | None = None
 
         async def write(send: Send) -> None:
+            nonlocal paused
             resumed = self._sessions.resume(name or "")
             session = resumed or Session(self._sessions, catalog)
             is_paused = False
@@ -149,12 +154,17 @@ class FollowMount:
             finally:
                 # After a broken stream, nobody knows what the client has.
                 if is_paused:
-                    self._sessions.pause(session)
+                    self._sessions.pause(paused := session)
                 else:
                     session.close()
 
+        # A program can also be killed between two streams.
+        def end_paused() -> None:
+            if paused is not None and paused.is_paused:
+                self._sessions.end(paused)
+
         headers = ((b"Cache-Control", b"no-store"), (b"X-Accel-Buffering", b"no"))
-        return Streamed(b"application/x-ndjson", write, headers, on_input=wake.interrupt)
+        return Streamed(b"application/x-ndjson", write, headers, wake.interrupt, end_paused)
 
 
 def _read_topics(request: Request, field: str) -> list[str]:

@@ -249,7 +249,7 @@ class Leases:
 
     def _follow(self, lease: Lease, before: Topic | None) -> None:
         one = lease.instance
-        text = f"instance:{one.service}\n{one.id}\n{one.address}:{one.port}"
+        text = routes.instance_topic(one.service, one.id, one.address, one.port)
         if before is not None and before.text == text:
             lease.topic = self._replica.topics[text] = before
         elif self._followed < _FOLLOWED_MOST:

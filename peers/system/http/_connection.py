@@ -90,6 +90,7 @@ class Connection:
         self._scope = trio.CancelScope()
         self._is_shed = False
         self._is_followed = False  # whether its answer is an event stream
+        self._on_close: Callable[[], object] | None = None
         self._phase: _Phase = "idle"
         self._buffered = 0  # bytes given to h11 since the head began; at least what it holds
         self._answering = ResponseWriter(self._h11, counts)
@@ -122,6 +123,8 @@ class Connection:
             pass  # the client is gone
         finally:
             self._others.remove(self)
+            if self._on_close is not None:
+                self._on_close()
             await trio.aclose_forcefully(self._stream)
 
     async def refuse(self, error: HttpError) -> None:
@@ -438,7 +441,7 @@ class Connection:
                 response.then()
 
     async def _send_stream(self, answer: Streamed) -> bool:
-        self._is_followed = True
+        self._is_followed, self._on_close = True, answer.on_close
         await self._write(self._answering.head(answer))
         self._expect("answer", inf)
         if self._answering.has_body:

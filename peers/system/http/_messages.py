@@ -108,6 +108,8 @@ class Streamed:
     headers: Headers = ()
     on_input: Callable[[], object] | None = None
     """Called when the client sends more, such as an empty line before its next request."""
+    on_close: Callable[[], object] | None = None
+    """Called when the connection ends, also after this answer, unless another stream has begun."""
 
 
 Answer = Response | Pending | Streamed

@@ -15,6 +15,7 @@ KINDS = {
     "f": {"failing": True},
     "m": {"failing_requests": "most"},
     "a": {"failing": True, "failing_requests": "all"},
+    "r": {"failing": True, "failing_requests": "refused"},
     "u": {"verified": False},
     "0": {"weight": 0},
 }
@@ -31,6 +32,7 @@ def serving(instances):
         ("sf", "s"), ("sff", "sf"), ("fu", "f"), ("0f", "0"), ("0fff", "fff"),
         ("hm", "hm"), ("hma", "hm"), ("ma", "ma"), ("hmmaa", "hmmaa"), ("mau", "ma"),
         ("mf", "m"), ("mfa", "ma"), ("mfaa", "maa"), ("hfa", "ha"),
+        ("hrr", "h"), ("mr", "m"), ("hfrrr", "h"), ("hffr", "hf"), ("r", "r"),
     ],
 )  # fmt: skip
 def test_failing_instances_serve_only_to_fill_half_of_the_weight_or_if_none_is_better(

@@ -38,7 +38,7 @@ def _all_lines(text: str = "x") -> Iterator[RequestLine]:
 async def test_a_peer_describes_each_route_and_its_parameters(autojump_clock: object) -> None:
     async with open_town() as town:
         peer = await town.start(1)
-        follow = FollowMount(peer.name, peer.kv, Mock(), Mock(), bool, bool, bool)
+        follow = FollowMount(peer.name, peer.kv, Mock(), Mock(), bool, bool, bool, Mock())
         front = HttpFront(
             [
                 NativeMount(peer, settings=Mock(), kv=peer.kv),

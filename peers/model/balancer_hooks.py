@@ -1,8 +1,11 @@
 """What balancers take from a peer besides its lookups; a user's fake may have only `lookup`."""
 
 from collections.abc import Callable
+from functools import cached_property
 from random import Random
 from typing import Any, NamedTuple
+
+from .own_namespace import OwnNamespace
 
 
 class Hooks(NamedTuple):
@@ -23,6 +26,11 @@ class HasHooks:
     def _balancer_hooks(self) -> Hooks:
         raise NotImplementedError
 
+    # Not in `Hooks`: in tests, several programs have handles of one peer.
+    @cached_property
+    def _own_namespace(self) -> OwnNamespace:
+        return OwnNamespace()
+
 
 def hooks_of(peer: Any) -> Hooks:
     """Return the hooks of a peer or a handle; any other object keeps its own results."""
@@ -31,3 +39,9 @@ def hooks_of(peer: Any) -> Hooks:
         hooks: Hooks = peer._balancer_hooks
         return hooks
     return Hooks(peer)
+
+
+def own_namespace_of(peer: Any) -> OwnNamespace:
+    """Return the namespace of a handle's program; other objects have no helper."""
+    own: OwnNamespace = peer._own_namespace if issubclass(type(peer), HasHooks) else OwnNamespace()
+    return own

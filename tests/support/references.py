@@ -132,7 +132,8 @@ The peer of `exec` and `sidecar` serves no HTTP, and `exec` with a running peer 
 variables.
 Their command inherits all but `GOSSAMER_NAME`, `GOSSAMER_BIND`, `GOSSAMER_ADVERTISE` and \
 `GOSSAMER_DATA_DIR`, which only one peer can use, the bridge and handler settings, and \
-`GOSSAMER_MESH_KEY`."""
+`GOSSAMER_MESH_KEY`.
+`GOSSAMER_NAMESPACE` is set to the namespace of the command's instance."""
 
 
 def reference_pages() -> dict[Path, str]:

@@ -60,7 +60,8 @@ def channel(
         `grpc.default_authority`.
       options: gRPC's channel options, such as a retry policy.
       compression: gRPC's default compression for calls.
-      namespace: The namespace of the service.
+      namespace: The namespace of the service; `""` is the default one. Without it, that of your web
+        helper, or else `GOSSAMER_NAMESPACE`.
       region: The only region to call, or `*` for all. Without it, calls stay in your own, unless
         the traffic rule `failover` says otherwise.
       tag: Selects instances by one tag or several, as in `peer.lookup`.

@@ -74,7 +74,8 @@ def transport(
         this transport closes it too.
       trust_env: Whether to use the environment's certificates, and for other hosts its proxies.
         It has no effect with `inner`.
-      namespace: The namespace of the services.
+      namespace: The namespace of the services; `""` is the default one. Without it, that of your
+        web helper, or else `GOSSAMER_NAMESPACE`.
       region: The only region to call, or `*` for all.
       policy: The name of a balancing policy, or your own `Policy`.
       zone: Your own zone, whose instances come first.

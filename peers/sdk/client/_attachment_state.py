@@ -29,6 +29,7 @@ from gossamer.peers.model import (
     Unavailable,
     WaitTimeout,
 )
+from gossamer.peers.model.own_namespace import OwnNamespace
 from gossamer.peers.sdk.delegation import Delegation
 from gossamer.peers.sdk.loops import call_soon, running_loop
 
@@ -62,6 +63,7 @@ class Attachment:
         self.access = access
         self.replica = Replica()
         self.delegation = Delegation()
+        self.own_namespace = OwnNamespace()
         self.is_closed = False
         self._leases: Leases | None = None
         self.leaving: threading.Thread | None = None

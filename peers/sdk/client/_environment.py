@@ -27,13 +27,15 @@ class Destination(NamedTuple):
 
 
 def read_destination(
-    peers: str | Iterable[str] | None,
+    peers: Destination | str | Iterable[str] | None,
     token: str | None,
     ca: StrPath | None,
     certificate: StrPath | None,
     key: StrPath | None,
 ) -> Destination:
     """Return what the arguments say, or without any, the variables; raises `BadInput`."""
+    if isinstance(peers, Destination):
+        return peers
     # A client ignores the offline switch, so a test would write to the mesh of its shell.
     if all(given is None for given in (peers, token, ca, certificate, key)) and not is_offline():
         return destination_from_env()

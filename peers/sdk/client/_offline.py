@@ -47,7 +47,9 @@ class OfflineAttachment(_OfflineHandle):
         pass
 
     async def __aenter__(self) -> _AsyncOfflineAttachment:
-        return _AsyncOfflineAttachment(ProcessPeers(self._config, loop_view))
+        peers = ProcessPeers(self._config, loop_view)
+        peers.own_namespace = self._peers.own_namespace
+        return _AsyncOfflineAttachment(peers)
 
     async def __aexit__(self, *_: object) -> None:
         pass

@@ -16,9 +16,10 @@ from importlib.util import find_spec
 from typing import Any
 
 from gossamer.peers.model import Unavailable
+from gossamer.peers.model.own_namespace import OwnNamespace
 
 from .helper_peer import AnyHandle
-from .server_peer import ProcessPeers, ServerPeer
+from .server_peer import PeerLocator, ProcessPeers, ServerPeer
 from .simulated import SimulatedServer, current_server
 
 _is_searching = ContextVar("is_searching", default=False)
@@ -51,11 +52,18 @@ class _UnconfiguredPeers:
     def simulated_server(self) -> SimulatedServer | None:
         return current_server.get()
 
+    @property
+    def own_namespace(self) -> OwnNamespace:
+        return self._configured().own_namespace
+
     def current(self) -> AnyHandle:
+        return self._configured().current()
+
+    def _configured(self) -> PeerLocator:
         with _lock:
             if project_handle._peers is self:
                 project_handle._peers = _search()
-        return project_handle._current()
+        return project_handle._peers
 
 
 project_handle = ServerPeer(_UnconfiguredPeers())

@@ -168,11 +168,13 @@ class AsyncioPeer(PeerMethods, AsyncioProxy):
 
 
 def loop_view(peer: Peer | PeerMethods) -> AsyncioPeer:
-    """Return a handle of the same peer, with the same delegates, for asyncio or trio."""
+    """Return a handle of the same peer, with the same helpers, for asyncio or trio."""
     if isinstance(peer, Peer):
-        return AsyncioPeer(peer, ThreadBridge(peer.name))
-    view = AsyncioPeer(peer._target, peer._bridge)
-    view._delegation = peer._delegation
+        view = AsyncioPeer(peer, ThreadBridge(peer.name))
+    else:
+        view = AsyncioPeer(peer._target, peer._bridge)
+        view._delegation = peer._delegation
+    view._own_namespace = peer._own_namespace
     return view
 
 

@@ -1,0 +1,60 @@
+"""Calls by name stay in the program's namespace: its helper's, or else `GOSSAMER_NAMESPACE`.
+
+Nothing falls back to the default namespace. The namespace is read at each call, since a module may
+make its clients before its helper.
+
+Lookups, watches and registrations do not follow it. The default namespace's full names have no
+slash, so `deregister(instance.service, instance.id)` would hit another service.
+"""
+
+import os
+from functools import lru_cache
+
+from ._errors import BadInput
+from ._namespaces import full_name
+
+# Checking a name would take a fifth of a balancer's call.
+_full_name = lru_cache(1024)(full_name)
+
+
+class OwnNamespace:
+    """The namespace of the program that uses a handle; any thread may read it."""
+
+    def __init__(self) -> None:
+        self.of_helpers: tuple[str, ...] = ()
+
+    def add_helper(self, namespace: str) -> None:
+        """Note that the handle belongs to a helper that registers in this namespace."""
+        if namespace not in self.of_helpers:
+            self.of_helpers += (namespace,)
+
+    def full_name(self, service: str) -> str:
+        """Return the service that a call by this plain name means; raises `BadInput`."""
+        namespace = self._read()
+        return _full_name(service, namespace) if namespace else service
+
+    def check_choice(self, service: str, namespace: str | None) -> None:
+        """Raise `BadInput` if `choose` might mean either the program's or the default namespace.
+
+        It takes names as `lookup` does, since programs divide work with the two.
+        """
+        if namespace is None and "/" not in str(service) and (own := self._read()):
+            raise BadInput(
+                "namespace",
+                f"this program runs in the namespace {own!r}: to choose {service!r}, pass"
+                f" namespace={own!r}, or namespace='' for the default one",
+            )
+
+    def _read(self) -> str:
+        if len(helpers := self.of_helpers) > 1:
+            raise BadInput(
+                "namespace",
+                f"this handle has helpers in the namespaces {helpers[0]!r} and {helpers[1]!r}:"
+                " pass namespace= to say which one to call",
+            )
+        return helpers[0] if helpers else namespace_in_variable()
+
+
+def namespace_in_variable() -> str:
+    """Return the value of `GOSSAMER_NAMESPACE`; empty for the default namespace."""
+    return os.environ.get("GOSSAMER_NAMESPACE", "")

@@ -12,7 +12,7 @@ from real.processes import eventually
 from virtual.web_servers import Server, open_server_town
 from virtual.whole_peers import open_town, until
 
-from gossamer import NoInstanceError, PeerConfig, WaitTimeout, run_in_thread
+from gossamer import NoInstanceError, PeerConfig, WaitTimeout, open_peer, run_in_thread
 from gossamer.balance import Balancer
 from gossamer.client import AsyncClient, Client, Unreachable, attach
 from gossamer.contrib.asgi import lifespan
@@ -206,8 +206,9 @@ async def test_a_peer_has_met_another_even_after_it_has_forgotten_that_one(autoj
 
 async def test_an_offline_peer_is_not_told_to_join(autojump_clock, monkeypatch):
     monkeypatch.setattr(offline, "_is_on", True)
-    async with open_town() as town:
-        assert error_of(await town.start(1)).startswith("check the name")
+    async with open_peer(PeerConfig()) as peer:
+        await peer.joined()
+        assert error_of(peer).startswith("check the name")
 
 
 async def test_an_error_counts_the_statuses_of_the_instances_that_fit(autojump_clock):

@@ -360,6 +360,18 @@ def test_an_edit_keeps_the_end_only_on_request(page, peer, option, words):
     assert not ends(peer, "k")
 
 
+def test_a_key_page_warns_as_the_command_does(page, peer):
+    def degrade(route):
+        overview = route.fetch().json()
+        overview["info"]["reasons"] = [{"code": "isolated", "text": "no member responds"}]
+        route.fulfill(json=overview)
+
+    page.route("**/v1/overview*", degrade)
+    visit(page, peer, "keys/k")
+    expect(page.locator("main")).to_contain_text("may lack the latest value:no member responds")
+    page.unroute_all(behavior="ignoreErrors")
+
+
 def test_removed_rules_do_not_inherit_an_end(page, peer):
     put(peer, RULES, CANARY, "--ttl=1h")
     visit(page, peer, "services/orders")

@@ -44,7 +44,7 @@ def show(browser: Browser) -> Iterator[Opener]:
                 route.fulfill(json=overview(answers))
             elif path in answers:
                 route.fulfill(json=answers[path])
-            elif path.startswith("v1/"):
+            elif path.startswith(("v1/", "health/")):
                 route.fulfill(status=404, json={"error": "There is no such thing."})
             else:
                 route.fulfill(path=PAGES / (path.removeprefix("dashboard/") or "index.html"))

@@ -3,7 +3,7 @@
 import { html, useEffect, useMemo, useState } from "../vendor/htm-preact.js";
 import { ask, Refused } from "../state/requests.js";
 import { diff } from "../parts/diff.js";
-import { dated } from "../parts/common.js";
+import { dated, Reasons, useMesh } from "../parts/common.js";
 import { Choice, Filters, Search } from "../parts/filters.js";
 import { Table } from "../parts/table.js";
 import { link, useQuery } from "../state/address.js";
@@ -96,6 +96,7 @@ export function Key({ about: name }) {
   const current = document?.items[0];
   const history = useKeys(pathOfKey(name), "history").document?.items;
   const conflicts = useKeys(pathOfKey(name), "conflicts").document?.items ?? [];
+  const { reasons } = useMesh().info;
   const writes = (document && history) ?? [];
   const lost = conflicts.filter((each) => each.key === name);
   return html`
@@ -110,6 +111,7 @@ export function Key({ about: name }) {
       </div>`}
     </div>
     ${error && html`<p class="notice">${error}</p>`}
+    <${Reasons} reasons=${reasons} title="This peer may lack the latest value:" />
     ${document && !current && html`<p class="notice" role="status">The key has no value.</p>`}
     ${describeEnd(current) && html`<p class="notice" role="status">The current value ends ${describeEnd(current)}.</p>`}
     ${lost.length > 0 &&

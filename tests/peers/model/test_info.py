@@ -77,7 +77,7 @@ def test_the_json_document_is_that_of_the_command_line() -> None:
         ' "version": 4, "reason": "KeyError: 1"}], "uptime": 1.235, "counters": {"ticks": 5},'
         ' "failing": [{"name": "dns", "running": false, "failures": 2,'
         ' "since": "2026-01-31T12:00:00.500Z", "reason": "OSError: gone"}],'
-        ' "nearly_full": ["values: 90 % taken"], "release": null,'
+        ' "nearly_full": ["values: 90 % taken"], "release": "0.1.0",'
         ' "lost_services": [], "unreachable_services": [], "drains": []}'
     )
 

@@ -159,9 +159,11 @@ def test_the_error_says_that_the_clients_own_certificate_has_expired(config, con
     assert (result.code, "certificate has expired; renew" in result.err) == (3, True)
 
 
-def test_the_error_names_a_certificate_that_the_peer_refuses(config):
+def test_the_error_names_a_certificate_that_the_peer_refuses(config, connect):
     write("client.pem", identity("stranger").pem)
     with run_in_thread(config) as peer:
+        with pytest.raises(GossamerError, match="may refuse this client's certificate"):
+            connect()()
         result = gossamer("info", http=f"https://{peer.info().http_address}")
     assert (result.code, "start one" in result.err) == (3, False)
     assert "may refuse the certificate client.pem" in " ".join(result.err.split())

@@ -31,7 +31,6 @@ LARGE_CLASSES = {
     "peers/state/regions/directory.py Directory": 26,
     "peers/state/registry/_registry.py Registry": 25,
     "peers/state/registry/lookups/_lookup_index.py LookupIndex": 21,
-    "peers/state/registry/losses/_self_preservation.py SelfPreservation": 21,
     "peers/state/registry/view/_view.py RegistryView": 24,
     "simulations/faithful/_world.py World": 40,
     "simulations/network/_fabric.py Fabric": 21,

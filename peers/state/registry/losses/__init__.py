@@ -9,6 +9,7 @@
 - `SettledDeaths` knows which dead members need no attention.
 
     _self_preservation  when a mass loss begins and ends
+    _seat_counts        the numbers that it compares
     _mass_loss          accepted losses, and the preserved instances
     _undecided_owners   keeps an absent owner's services while facts about it are arriving
     _cut_off            the rule of `loss`

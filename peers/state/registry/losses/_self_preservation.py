@@ -7,6 +7,7 @@ expiry without a time limit. Here lost peers are counted, and only their instanc
 A peer is missing if it was alive here, and was then declared dead without evidence.
 The threshold is at least two peers, and at least the configured share of the peers that were alive
 when the window began.
+In all these numbers, as for `loss` and compare-and-set, the peers of a web server count as one.
 Two numbers are compared with it: the peers that went missing within the window, and the peers that
 are suspect now.
 
@@ -51,6 +52,7 @@ from math import ceil, inf
 from gossamer.gossip import Address, Member, Status, slotted
 from gossamer.peers.model import SMALL_SERVICE_LENGTH, RegistryConfig
 
+from ._seat_counts import OWN, PeerSet, SeatCounts, count_seats, lower
 from ._settled_deaths import SettledDeaths
 
 # In seconds, for each hundred of missing and departed peers: the least time until the next check
@@ -61,6 +63,7 @@ _REST = 0.01
 @slotted
 class _MissingPeer:
     at: float
+    server: int
     zone: str = ""
     address: Address | None = None
     with_zone_until: float = -inf
@@ -107,9 +110,9 @@ class _Places:
         if name not in self._of:
             return "", None
         zone, address, is_alive = self._of.pop(name)
-        _lower(self.alive_in if is_alive else self.suspect_in, zone)
+        lower(self.alive_in if is_alive else self.suspect_in, zone)
         if is_alive:
-            _lower(self.alive_at, address)
+            lower(self.alive_at, address)
         return zone, address
 
     def best_in(self, zone: str) -> Status:
@@ -119,20 +122,14 @@ class _Places:
         return Status.SUSPECT if zone in self.suspect_in else Status.DEAD
 
 
-def _lower[K](counts: Counter[K], key: K) -> None:
-    counts[key] -= 1
-    if not counts[key]:
-        del counts[key]
-
-
 class SelfPreservation:
     """Decides which of the dead peers keep their instances in lookups."""
 
     def __init__(self, config: RegistryConfig, living: Iterable[str] = ()) -> None:
         """Start with the living peers."""
         self._config = config
-        self._alive: set[str] = set(living)
-        self._suspect: set[str] = set()
+        # The numbers on which the last check of all peers depends, updated as peers come and go.
+        self._seats = SeatCounts(living)
         self._missing: dict[str, _MissingPeer] = {}
         self._places = _Places()
         self._missing_at: dict[Address | None, dict[str, None]] = {}
@@ -144,10 +141,6 @@ class SelfPreservation:
         self._enough_since = inf
         self._deadline = inf
         self._changed: dict[str, None] = {}
-        # The numbers on which the last check of all peers depends, updated as peers come and go.
-        self._recent = 0
-        self._counted = 0
-        self._confirmed = 0
         self._unjudged: dict[str, None] = {}
         self._is_loss = False
         self._is_doubted = False
@@ -198,53 +191,54 @@ class SelfPreservation:
     def remembered(self) -> dict[str, int]:
         """Return the number of peers in each table."""
         return {
-            "alive": len(self._alive),
-            "suspect": len(self._suspect),
+            "alive": len(self._seats.alive) - 1,
+            "suspect": len(self._seats.suspect),
             "missing": len(self._missing),
             "departed": len(self._departed),
         }
 
-    def place_self(self, zone: str, address: Address | None, now: float) -> None:
-        """Note this peer's own zone and address."""
-        self._note_event(now)
-        self._place("", zone, address)  # no other peer has the empty name
+    def place_self(self, zone: str, address: Address | None, now: float, server: int = 0) -> None:
+        """Note this peer's own zone, address and web server."""
+        self.lived(OWN, now, zone, address, server)
 
-    def lived(self, name: str, now: float, zone: str = "", address: Address | None = None) -> None:
+    def lived(
+        self, name: str, now: float, zone: str = "", address: Address | None = None, server: int = 0
+    ) -> None:
         """A peer is alive."""
         self._note_event(now)
-        self._suspect.discard(name)
-        self._alive.add(name)
-        self._forget(name)
+        self._seats.suspect.pop(name)
+        self._seats.alive.put(name, server)
+        self._forget_absence(name)
         self._place(name, zone, address)
 
     def suspected(
-        self, name: str, now: float, zone: str = "", address: Address | None = None
+        self, name: str, now: float, zone: str = "", address: Address | None = None, server: int = 0
     ) -> None:
         """A peer is suspect."""
         self._note_event(now)
         self._places.remove(name)
         self._places.add(name, zone, address, is_alive=False)
-        self._alive.discard(name)
-        self._suspect.add(name)
-        self._forget(name)
+        self._seats.alive.pop(name)
+        self._seats.suspect.put(name, server)
+        self._forget_absence(name)
 
     def failed(self, name: str, definite: bool, now: float) -> None:
         """A peer was declared dead."""
         self._note_event(now)
         zone, address = self._places.remove(name)
-        was_living = self._end_life(name)
+        server = self._end_life(name)
         if definite:
-            self._depart(name, was_living, now)
-        elif was_living:
-            self._add(name, _MissingPeer(now, zone, address))
+            self._depart(name, server, now)
+        elif server is not None:
+            self._add(name, _MissingPeer(now, server, zone, address))
             if zone:
                 # If the zone has no living peer now, the check of all peers follows.
                 self._zones.setdefault(zone, Status.ALIVE)
                 if self._places.best_in(zone) is Status.DEAD:
                     self._holds_until = -inf
             self._unjudged[name] = None
-            self._recent += 1
-            self._counted += 1
+            self._seats.recent.put(name, server)
+            self._seats.counted.put(name, server)
 
     def inherit(
         self,
@@ -264,12 +258,13 @@ class SelfPreservation:
             return []
         gone = sorted((x for x in members if not x.status.living), key=lambda each: each.since)
         replay = SelfPreservation(self._config)
+        replay.place_self("", None, -inf, self._seats.alive.server_of[OWN])
         witness = next((each for each in members if is_new and each.status.living), None)
         for each in members:
             if each is witness:
-                replay.place_self(each.zone, None, -inf)
+                replay.place_self(each.zone, None, -inf, each.about.server)
             else:
-                replay.lived(each.name, -inf, each.zone)
+                replay.lived(each.name, -inf, each.zone, None, each.about.server)
         for each in gone:
             replay.failed(each.name, each.definite or each.status is Status.LEFT, each.since)
             replay.set_mesh_doubt(is_cut_off, each.since)
@@ -284,7 +279,8 @@ class SelfPreservation:
             missing = replay._missing[each.name]
             missing.address, missing.kept = each.address, False
             self._add(each.name, missing)
-        self._threshold = self._threshold or min(replay._threshold, len(lost))
+        seats = count_seats(PeerSet((each.name, each.about.server) for each in lost))
+        self._threshold = self._threshold or min(replay._threshold, seats)
         return [each.name for each in lost]
 
     def left(self, name: str, now: float) -> None:
@@ -347,22 +343,28 @@ class SelfPreservation:
                 self._changed[former] = None
             each.is_replaced, each.kept = True, False
 
-    def _end_life(self, name: str) -> bool:
+    def _end_life(self, name: str) -> int | None:
+        """Return the peer's web server, or 0; None if the peer was not living."""
         self._places.remove(name)
-        living = name in self._alive or name in self._suspect
-        self._alive.discard(name)
-        self._suspect.discard(name)
-        return living
+        server = self._seats.alive.pop(name)
+        return self._seats.suspect.pop(name) if server is None else server
 
-    def _depart(self, name: str, was_living: bool, now: float) -> None:
-        missing = self._missing.get(name)
-        at = now if was_living else None if missing is None else missing.at
-        if at is not None:
+    def _depart(self, name: str, server: int | None, now: float) -> None:
+        at = now
+        if (missing := self._missing.get(name)) is not None:
+            at, server = missing.at, missing.server
+        if server is not None:
             self._departed[name] = at
+            self._seats.departed.put(name, server)
             ends = at + self._config.preserve_window
             self._deadline = min(self._deadline, ends)
             self._holds_until = min(self._holds_until, ends)
         self._forget(name)
+
+    def _forget_absence(self, name: str) -> None:
+        self._forget(name)
+        if self._seats.departed.pop(name) is not None:  # a restarted peer counts once too
+            del self._departed[name]
 
     def _forget(self, name: str) -> None:
         missing = self._missing.pop(name, None)
@@ -375,9 +377,8 @@ class SelfPreservation:
             if not self._missing_at[missing.address]:
                 del self._missing_at[missing.address]
         self._unjudged.pop(name, None)
-        self._recent -= missing.recent
-        self._counted -= missing.recent and not missing.accepted
-        self._confirmed -= missing.confirmed and not missing.accepted
+        for group in self._seats.recent, self._seats.counted, self._seats.confirmed:
+            group.pop(name)
 
     def _note_event(self, now: float) -> None:
         if self._pending_at is not None and self._pending_at < now:
@@ -390,9 +391,8 @@ class SelfPreservation:
             self._apply_threshold(now)
 
     def _apply_threshold(self, now: float) -> None:
-        threshold = self._least_loss(self._recent)
-        is_loss = self._counted >= threshold
-        is_doubted = self._mesh_is_doubted or self._counted + len(self._suspect) >= threshold
+        threshold = self._least_loss()
+        is_loss, is_doubted = self._compare_with(threshold)
         same = is_loss == self._is_loss and is_doubted == self._is_doubted
         same = same and all(self._places.best_in(zone) is was for zone, was in self._zones.items())
         if same and now < self._holds_until and self._judge_new(threshold, now):
@@ -400,9 +400,14 @@ class SelfPreservation:
         self._judge_all(now)
 
     # The threshold for a loss: a share of the peers that were alive when the window began.
-    def _least_loss(self, recent: int) -> int:
-        living = 1 + len(self._alive) + len(self._suspect) + recent + len(self._departed)
-        return max(2, ceil(self._config.preserve_share * living))
+    def _least_loss(self) -> int:
+        return max(2, ceil(self._config.preserve_share * self._seats.at_start()))
+
+    def _compare_with(self, threshold: int) -> tuple[bool, bool]:
+        """Return whether the missing peers are a loss, and whether they may become one."""
+        seats = self._seats
+        is_doubted = self._mesh_is_doubted or seats.lost(seats.counted, seats.suspect) >= threshold
+        return seats.lost(seats.counted) >= threshold, is_doubted
 
     def _judge_new(self, threshold: int, now: float) -> bool:
         """Check only the newly missing peers; return False if all must be checked."""
@@ -411,6 +416,7 @@ class SelfPreservation:
             return False
         if self._is_loss:
             self._threshold = min(threshold, self._threshold or threshold)
+        confirmed = self._seats.confirmed
         for name in self._unjudged:
             each = self._missing[name]
             each.confirmed = self._is_loss
@@ -418,15 +424,16 @@ class SelfPreservation:
             each.kept = self._is_kept(each, now)
             if each.kept:
                 self._changed[name] = None
-            self._confirmed += each.confirmed
+            if each.confirmed:
+                confirmed.put(name, each.server)
         if self._unjudged:
             self._deadline = min(self._deadline, ends)
             self._holds_until = min(self._holds_until, ends)
             self._unjudged.clear()
         # The end of a loss needs a check of all peers.
-        if not self._confirmed:
+        if not confirmed:
             return not self._threshold and self._enough_since == inf
-        return (self._confirmed >= self._threshold) == (self._enough_since == inf)
+        return (self._seats.lost(confirmed) >= self._threshold) == (self._enough_since == inf)
 
     def _judge_all(self, now: float) -> None:
         self._forget_old(now)
@@ -434,18 +441,17 @@ class SelfPreservation:
         for each in self._missing.values():
             each.recent = now < each.at + config.preserve_window
         recent = [each for each in self._missing.values() if each.recent]
-        threshold = self._least_loss(len(recent))
         counted = [each for each in recent if not each.accepted]
+        self._recount()
+        threshold = self._least_loss()
         for each in counted:
             self._hold_if_cut_off(each)
-        self._is_loss = len(counted) >= threshold
+        self._is_loss, self._is_doubted = self._compare_with(threshold)
         if self._is_loss:
             # While a loss grows, the threshold stays as it was at its beginning.
             self._threshold = min(threshold, self._threshold or threshold)
             for each in counted:
                 each.confirmed = True
-        suspects = len(self._suspect)
-        self._is_doubted = self._mesh_is_doubted or len(counted) + suspects >= threshold
         self._judge_zones(now)
         self._track_end_of_loss(now)
         for name, each in self._missing.items():
@@ -471,25 +477,26 @@ class SelfPreservation:
 
     def _judge_zones(self, now: float) -> None:
         config = self._config
-        silent: dict[str, list[_MissingPeer]] = {}
-        for each in self._missing.values():
+        silent: dict[str, dict[str, _MissingPeer]] = {}
+        for name, each in self._missing.items():
             if each.zone and not each.accepted and (each.recent or now < each.with_zone_until):
-                silent.setdefault(each.zone, []).append(each)
+                silent.setdefault(each.zone, {})[name] = each
         self._zones = {zone: self._places.best_in(zone) for zone in silent}
         for zone, peers in silent.items():
-            for each in peers:
-                if self._zones[zone] is Status.DEAD and len(peers) > 1:
+            is_lost = self._zones[zone] is Status.DEAD and count_seats(_peer_set(peers)) > 1
+            for each in peers.values():
+                if is_lost:
                     each.with_zone_until = each.at + config.preserve_for
                 elif self._zones[zone] is Status.ALIVE:
                     each.with_zone_until = min(each.with_zone_until, now + config.preserve_settle)
 
+    def _recount(self) -> None:
+        recent = {name: each for name, each in self._missing.items() if each.recent}
+        self._seats.recent = _peer_set(recent)
+        self._seats.counted = _peer_set({name: x for name, x in recent.items() if not x.accepted})
+
     def _remember(self, recent: list[_MissingPeer]) -> None:
         self._unjudged.clear()
-        self._recent = len(recent)
-        self._counted = sum(not each.accepted for each in recent)
-        self._confirmed = sum(
-            each.confirmed and not each.accepted for each in self._missing.values()
-        )
         ends = [each.at + self._config.preserve_window for each in recent]
         ends += [
             each.at + self._config.preserve_for
@@ -501,9 +508,10 @@ class SelfPreservation:
     # Peers that went missing before the window cannot become part of a new loss.
     def _forget_old(self, now: float) -> None:
         config = self._config
-        self._departed = {
-            name: at for name, at in self._departed.items() if now < at + config.preserve_window
-        }
+        for name, at in list(self._departed.items()):
+            if now >= at + config.preserve_window:
+                del self._departed[name]
+                self._seats.departed.pop(name)
         for name, each in list(self._missing.items()):
             each.accepted |= now >= each.at + config.preserve_for
             idle = each.accepted or not (each.confirmed or now < each.held_until)
@@ -511,19 +519,22 @@ class SelfPreservation:
                 self._forget(name)
 
     def _track_end_of_loss(self, now: float) -> None:
-        confirmed = [
-            each for each in self._missing.values() if each.confirmed and not each.accepted
-        ]
+        confirmed = {name: x for name, x in self._missing.items() if x.confirmed and not x.accepted}
+        seats = self._seats
+        seats.confirmed = _peer_set(confirmed)
         if not confirmed:
             self._threshold = 0
-        if not confirmed or len(confirmed) >= self._threshold:
+        if not confirmed or seats.lost(seats.confirmed) >= self._threshold:
             self._enough_since = inf
         elif self._enough_since == inf:
             self._enough_since = now
         elif now >= self._enough_since + self._config.preserve_settle:
-            for each in confirmed:
+            for name, each in confirmed.items():
                 each.confirmed = False
                 each.accepted = now >= each.held_until
+                if each.accepted:
+                    seats.counted.pop(name)
+            seats.confirmed = PeerSet()
             self._threshold = 0
             self._enough_since = inf
 
@@ -543,6 +554,10 @@ class SelfPreservation:
         self._deadline = min(ends, default=inf)
         if self._enough_since < inf:
             self._deadline = min(self._deadline, self._enough_since + config.preserve_settle)
+
+
+def _peer_set(peers: dict[str, _MissingPeer]) -> PeerSet:
+    return PeerSet((name, each.server) for name, each in peers.items())
 
 
 def accepted_name(service: str) -> str:

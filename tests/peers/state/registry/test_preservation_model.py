@@ -37,22 +37,30 @@ class Missing:
 class PlainPreservation:
     """The rules of the module's docstring, without counters or shortcuts."""
 
-    def __init__(self, share, place):
-        self.share = share
+    def __init__(self, share, place, servers):
+        self.share, self.servers = share, servers
         self.alive, self.suspect, self.missing, self.departed = {"me": place}, {}, {}, {}
         self.is_cut_off = False
         self.loss_threshold = self.loss_ends_at = inf
+
+    def seats(self, *groups):
+        return {self.servers[name] or name for group in groups for name in group}
+
+    def count_lost(self, *groups):
+        return len(self.seats(*groups) - self.seats(self.alive))
 
     def forgotten(self, name, _now):
         self.missing.pop(name, None)
         return self.alive.pop(name, None) or self.suspect.pop(name, None)
 
-    def lived(self, name, now, zone, address):
+    def lived(self, name, now, zone, address, _server):
         self.forgotten(name, now)
+        self.departed.pop(name, None)
         self.alive[name] = zone, address
 
-    def suspected(self, name, now, zone, address):
+    def suspected(self, name, now, zone, address, _server):
         self.forgotten(name, now)
+        self.departed.pop(name, None)
         self.suspect[name] = zone, address
 
     def left(self, name, now):
@@ -99,38 +107,41 @@ class PlainPreservation:
                 del self.missing[name]
 
     def hold_zones(self, peers, now):
-        silent = [p for p in peers if p.zone and now < max(p.at + WINDOW, p.held["zone"])]
-        for peer in silent:
+        silent = {
+            n: p for n, p in peers.items() if p.zone and now < max(p.at + WINDOW, p.held["zone"])
+        }
+        for peer in silent.values():
             status = self.zone_status(peer.zone)
+            in_zone = [name for name, other in silent.items() if other.zone == peer.zone]
             if status == "alive":
                 peer.held["zone"] = min(peer.held["zone"], now + SETTLE)
-            elif status == "dead" and sum(other.zone == peer.zone for other in silent) > 1:
+            elif status == "dead" and len(self.seats(in_zone)) > 1:
                 peer.held["zone"] = peer.at + LONGEST
 
     def end_loss(self, peers, now):
-        lost = [peer for peer in peers if peer.in_loss]
-        is_enough = len(lost) >= self.loss_threshold
+        lost = {name: peer for name, peer in peers.items() if peer.in_loss}
+        is_enough = self.count_lost(lost) >= self.loss_threshold
         self.loss_ends_at = inf if is_enough else min(self.loss_ends_at, now + SETTLE)
         if not lost or now >= self.loss_ends_at:
             self.loss_threshold = self.loss_ends_at = inf
-            for peer in lost:
+            for peer in lost.values():
                 peer.in_loss, peer.is_accepted = False, not peer.is_held(now)
 
     def kept(self, now):
         self.expire(now)
-        peers = [peer for peer in self.missing.values() if not peer.is_accepted]
-        recent = sum(now < peer.at + WINDOW for peer in self.missing.values())
-        at_start = len(self.alive) + len(self.suspect) + recent + len(self.departed)
+        peers = {name: peer for name, peer in self.missing.items() if not peer.is_accepted}
+        recent = [name for name, peer in self.missing.items() if now < peer.at + WINDOW]
+        at_start = len(self.seats(self.alive, self.suspect, recent, self.departed))
         threshold = max(2, ceil(self.share * at_start))
-        counted = [peer for peer in peers if now < peer.at + WINDOW]
-        for peer in counted:
+        counted = {name: peer for name, peer in peers.items() if name in recent}
+        for peer in counted.values():
             if self.is_cut_off:
                 peer.held["cut"] = peer.at + LONGEST
-            if len(counted) >= threshold:
+            if self.count_lost(counted) >= threshold:
                 peer.in_loss, self.loss_threshold = True, min(threshold, self.loss_threshold)
         self.hold_zones(peers, now)
         self.end_loss(peers, now)
-        may_be_loss = len(counted) + len(self.suspect) >= threshold
+        may_be_loss = self.count_lost(counted, self.suspect) >= threshold
         return {name for name, peer in self.missing.items() if self.is_kept(peer, may_be_loss, now)}
 
     def is_kept(self, peer, may_be_loss, now):
@@ -150,14 +161,14 @@ class PlainPreservation:
         return min(limits)
 
 
-def random_event(rng, places, now):
+def random_event(rng, places, servers, now):
     name = rng.choice(list(places))
     zone, address = places[name]
     if rng.random() < 0.1:
         address = rng.choice([place[1] for place in places.values()] + [("me", 1)])
     events = {
-        ("lived", name, now, zone, address): 9,
-        ("suspected", name, now, zone, address): 4,
+        ("lived", name, now, zone, address, servers[name]): 9,
+        ("suspected", name, now, zone, address, servers[name]): 4,
         ("failed", name, False, now): 12,
         ("failed", name, True, now): 1,
         ("left", name, now): 1,
@@ -168,16 +179,18 @@ def random_event(rng, places, now):
     return rng.choices(list(events), list(events.values()))[0]
 
 
-def compare(seed):
+def compare(seed, numbers):
     rng = Random(seed)
     share, zones = rng.choice((0.3, 0.5, 0.9)), rng.choice((("",), ("", "x", "y"), "xyz"))
     places = {f"p{n}": (rng.choice(zones), (f"p{n}", 1)) for n in range(rng.choice((4, 6, 10)))}
     own_place = rng.choice(zones), ("me", 1)
-    real, plain = SelfPreservation(settings(share)), PlainPreservation(share, own_place)
-    real.place_self(*own_place, 0)
+    draw = Random(f"servers {seed}")
+    servers = {name: draw.choice(numbers) for name in ("me", *places)}
+    real, plain = SelfPreservation(settings(share)), PlainPreservation(share, own_place, servers)
+    real.place_self(*own_place, 0, servers["me"])
     for name, place in places.items():
-        real.lived(name, 0, *place)
-        plain.lived(name, 0, *place)
+        real.lived(name, 0, *place, servers[name])
+        plain.lived(name, 0, *place, servers[name])
     shown = set()
 
     def check(now):
@@ -195,7 +208,7 @@ def compare(seed):
                 check(now)
         assert real.deadline > now
         for _ in range(rng.choice((0, 0, 1, 4)) if now % 45 < 28 else 0):
-            method, *arguments = random_event(rng, places, now)
+            method, *arguments = random_event(rng, places, servers, now)
             is_noop = plain.ignores(method, arguments[0])
             getattr(real, method)(*arguments)
             getattr(plain, method)(*arguments)
@@ -206,9 +219,20 @@ def compare(seed):
 
 @pytest.mark.long
 @pytest.mark.parametrize("first_seed", range(0, 150, 30))
-def test_the_preserved_peers_are_those_of_a_plain_model(first_seed):
+@pytest.mark.parametrize("servers", [(0,), (0, 1, 1, 2, 3)], ids=["no web servers", "web servers"])
+def test_the_preserved_peers_are_those_of_a_plain_model(first_seed, servers):
     for seed in range(first_seed, first_seed + 30):
-        compare(seed)
+        compare(seed, servers)
+
+
+def test_a_rolling_restart_does_not_raise_the_threshold():
+    preservation = SelfPreservation(settings(), "abcd")
+    for name in "abcd":
+        preservation.left(name, 1)
+        preservation.lived(name, 1)
+    for name in "ab":
+        preservation.failed(name, False, 2)
+    assert preservation.evaluate_losses() == ["a", "b"]
 
 
 @pytest.mark.parametrize("end", ["left", "forgotten"])
@@ -285,6 +309,8 @@ ALIVE = [new_member(f"alive{number}") for number in range(4)]
         ([dead("a", 80), dead("b", 81)], True, "b"),
         ([dead("a", 90, definite=True), new_member("b", Status.LEFT, 90)], True, ""),
         ([dead("a", 90, zone="x"), dead("b", 92, zone="x")], False, "ab"),
+        ([dead(name, 90, zone="x", server=7) for name in "abc"], False, ""),
+        ([dead(name, 90, server=ord(name) // 2) for name in "abcde"], False, "abcde"),
     ],
 )
 def test_a_newcomer_preserves_what_it_would_after_seeing_the_deaths(gone, is_cut_off, inherited):

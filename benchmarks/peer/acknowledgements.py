@@ -9,7 +9,8 @@ Each mesh has 300 keys of 500 bytes. The exit code is 1 if this checkout loses a
   response to a lasting change, which follows another write. The interfaces take turns.
 - jobs: a program writes one key and exits. Beside a lone seed with a disk, the seed is then killed.
 - times: the median time of one client's requests at one of two peers, and of `kv import` with
-  1,000 keys. With the slow disk, each sync takes 20 ms more.
+  1,000 keys. With the slow disk, each sync takes 20 ms more. The two peers share a host, or have
+  an address each, as on two hosts.
 """
 
 import http.client
@@ -122,12 +123,15 @@ class Site:
 
 
 @contextmanager
-def open_site(side: Side, *, disk: bool, pair: bool, program: str = PROGRAM) -> Iterator[Site]:
+def open_site(
+    side: Side, *, disk: bool, pair: bool, program: str = PROGRAM, hosts: int = 1
+) -> Iterator[Site]:
     """Yield a peer with 300 keys, alone or beside a seed without a disk."""
     with ExitStack() as stack:
         flags = ["--name", "asked"]
         if pair:
-            flags += ["--join", stack.enter_context(running(side)).gossip]
+            seed = stack.enter_context(running(side, "--bind", f"127.0.0.{hosts}:0"))
+            flags += ["--join", seed.gossip]
         if disk:
             flags += ["--data-dir", stack.enter_context(TemporaryDirectory())]
         site = Site(side, *flags, program=program)
@@ -243,10 +247,10 @@ def milliseconds(work: Callable[[], object]) -> float:
     return (time.perf_counter() - began) * 1000
 
 
-def measure_times(side: Side, requests: int, disk: str) -> dict[str, float]:
+def measure_times(side: Side, requests: int, disk: str, hosts: int) -> dict[str, float]:
     """Return the times by label."""
     program = SLOW_DISK if disk == "slow" else PROGRAM
-    with open_site(side, disk=disk != "no", pair=True, program=program) as site:
+    with open_site(side, disk=disk != "no", pair=True, program=program, hosts=hosts) as site:
         found = {
             write.__name__.replace("_", " "): statistics.median(
                 milliseconds(partial(write, site, number)) for number in range(requests)
@@ -281,10 +285,11 @@ def main() -> int:
                 has_lost |= side is sides[-1] and "lost" in found
     if "times" in options.only:
         say(f"| ms | {' | '.join(side.label for side in sides)} |\n|---|{'---|' * len(sides)}")
-        for disk in "fast", "slow", "no":
-            times = [measure_times(side, options.requests, disk) for side in sides]
+        for disk, hosts in ("fast", 1), ("fast", 2), ("slow", 1), ("slow", 2), ("no", 1):
+            times = [measure_times(side, options.requests, disk, hosts) for side in sides]
+            setting = f"{disk} disk, {'one host' if hosts == 1 else 'two hosts'}"
             for label in times[0]:
-                say(f"| {label}, {disk} disk | {' | '.join(f'{t[label]:.1f}' for t in times)} |")
+                say(f"| {label}, {setting} | {' | '.join(f'{t[label]:.1f}' for t in times)} |")
     return has_lost
 
 

@@ -381,6 +381,25 @@ def test_the_reminder_of_an_earlier_removal_does_not_replace_a_pending_override(
     assert bench.remote_op() == OPS["override"]
 
 
+@pytest.mark.parametrize("has_heartbeat", [False, True])
+def test_the_reminder_of_an_expiry_waits_until_the_owner_has_a_pending_override(has_heartbeat):
+    """The owner may continue the lease, and would put the instance into service."""
+    bench = RegistryBench()
+    bench.put("a", record(ttl=600))
+    bench.fail("a")
+    bench.put("b", later := record(-50, ttl=600, weight=5))
+    bench.withdraw("b", later)
+    bench.resume(OPS["override"])
+    bench.run(1)
+    resumed = {"ttl": 600, "renewed": 0 if has_heartbeat else ms(-5)}
+    bench.restart("a", record(**resumed))
+    bench.run(3)
+    assert bench.remote_op() == OPS["override"]
+    bench.put("a", record(**resumed, **overridden(-40)))
+    bench.run(3)
+    assert bench.remote_op().is_expiry
+
+
 @pytest.mark.parametrize(
     ("pending", "others", "following", "is_replaced"),
     [

@@ -6,13 +6,16 @@ disk age by time that really passes, so they would outlast the deletion and revi
 As after an outage, a renewed deletion is a new record, which later peers understand too.
 Every peer makes the same record by itself; the holder of the old one publishes it.
 A value that has expired counts as a deletion, since it may hide earlier values.
+
+Nor does the time age deletions in which a peer has not joined. Its mesh cannot learn of them, and
+its disk keeps the other peers' records as they were, with the deleted values.
 """
 
 from math import inf
 from typing import NamedTuple
 
 from gossamer.peers.model import DEFAULT_TYPE
-from gossamer.peers.state.records import renewal_ms
+from gossamer.peers.state.records import WAIT_FOR_MESH, renewal_ms
 
 from ._eviction import Core
 from ._keyspace import Keyspace
@@ -22,6 +25,8 @@ from ._record_format import Write, make_write, record_key
 
 # A renewed deletion has its writer's time in whole hours, so it is up to 30 minutes off.
 _SAME_TIME_MS = 31 * 60 * 1000
+# Until a peer has joined, it renews the deletions of this age, once in this many seconds.
+_UNJOINED_MS, _UNJOINED_EVERY = 12 * 3600 * 1000, 3600.0
 
 
 def renewed(end: Write, by_ms: int, *, writer_ms: int = 0) -> Write:
@@ -75,13 +80,14 @@ class DeletionRenewal:
     """Renews all deletions but that of the key `spared`, some in each turn."""
 
     def __init__(
-        self, mesh: Core, keyspace: Keyspace, placement: Placement, *, spared: str
+        self, mesh: Core, keyspace: Keyspace, placement: Placement, now: float, *, spared: str
     ) -> None:
         self._mesh = mesh
         self._keyspace = keyspace
         self._placement = placement
         self._spared = spared
         self._stepped, self._was_alone = mesh.clock.stepped, mesh.clock.is_alone
+        self._checks_join_at = now + WAIT_FOR_MESH
         self._keys: dict[str, _Step] = {}
         self._packed: dict[str, _Step] = {}
 
@@ -93,7 +99,7 @@ class DeletionRenewal:
     @property
     def deadline(self) -> float:
         """The time at which `tick` must be called next."""
-        return 0.0 if self.is_pending else inf
+        return 0.0 if self.is_pending else self._checks_join_at
 
     def follow(self, now: float) -> None:
         """Plan the renewal if there was a step."""
@@ -103,7 +109,16 @@ class DeletionRenewal:
         has_joined = was_alone and not clock.is_alone
         if step_ms <= 0 or has_joined or not renewal_ms(step_ms):
             return
-        step = _Step(clock.time(now) - step_ms, clock.time(now), was_alone)
+        self._plan(_Step(clock.time(now) - step_ms, clock.time(now), was_alone))
+
+    def _check_join(self, now: float) -> None:
+        if self._mesh.joined:
+            self._checks_join_at = inf
+        elif now >= self._checks_join_at:
+            self._checks_join_at, time_ms = now + _UNJOINED_EVERY, self._mesh.clock.time(now)
+            self._plan(_Step(time_ms - _UNJOINED_MS, time_ms, was_alone=False))
+
+    def _plan(self, step: _Step) -> None:
         self._keys = dict.fromkeys(self._keyspace.ended(step.before_ms), step) | self._keys
         self._keys.pop(self._spared, None)
         self._packed = dict.fromkeys(self._keyspace.packed.records(), step) | self._packed
@@ -111,6 +126,7 @@ class DeletionRenewal:
     def tick(self, now: float) -> None:
         """Renew up to `SLICE` deletions, or one record of packed ones."""
         self.follow(now)
+        self._check_join(now)
         if self._keys:
             for _ in range(min(SLICE, len(self._keys))):
                 self._renew_key(*self._keys.popitem(), now)

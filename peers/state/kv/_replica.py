@@ -105,7 +105,7 @@ class KeyReplica:
             self.writer.move_end,
             self._apply_write,
         )
-        self._renewal = DeletionRenewal(mesh, self.keyspace, self.placement, spared=OUTAGE)
+        self._renewal = DeletionRenewal(mesh, self.keyspace, self.placement, now, spared=OUTAGE)
         self._notices = DiskNotices(mesh, self.placement.doubts, now)
         self.recovery = WriteRecovery(
             mesh,

@@ -17,8 +17,8 @@ class Site:
         self._town, self._place, self._clock = town, place, clock
         self.peers = {}
 
-    async def start(self, *numbers):
-        seeds = [f"10.0.0.{number}:{PORT}" for number in range(1, 6)]
+    async def start(self, *numbers, join=None):
+        seeds = join or [f"10.0.0.{number}:{PORT}" for number in range(1, 6)]
         for number in numbers:
             disk = self._place / str(number) if number <= 3 else None
             self.peers[number] = await self._town.start(number, data_dir=disk, join=seeds)
@@ -113,3 +113,27 @@ async def test_pending_operations_outlast_only_an_outage(site, autojump_clock, r
     await site.start(3)
     await trio.sleep(70)
     assert site.shown() == expected
+
+
+@pytest.mark.parametrize(("writer", "restarts_daily"), [(1, False), (1, True), (2, False)])
+async def test_a_deletion_lasts_until_its_peer_joins(site, autojump_clock, writer, restarts_daily):
+    """Until then, the disk keeps the other peers' records as they were, with the value."""
+    await trio.sleep(5)
+    await site.stop(3)
+    if writer == 2:
+        site.peers[2].kv.delete("key")
+        await trio.sleep(3)
+    await site.stop(1, 2)
+    await site.start(1, join=["10.0.0.9"])
+    if writer == 1:
+        assert site.peers[1].kv.delete("key")
+    for _ in range(4):
+        await site.pass_days(1)
+        if restarts_daily:
+            await site.stop(1)
+            await site.start(1, join=["10.0.0.9"])
+    assert not site.peers[1].condition().joined
+    await site.stop(1)
+    await site.start(1, 2, 3)
+    await trio.sleep(70)
+    assert site.shown() == ("db",)

@@ -11,7 +11,7 @@ from enum import Flag, auto
 from gossamer.gossip import Reason
 
 KEYS_ON_DISK = "keys-on-disk"
-"""The code of the reason that a peer may lack keys which only the disk of another peer has."""
+"""The code of the reason that a peer may lack keys which only a disk has, its own or another."""
 
 
 class Effect(Flag):
@@ -106,7 +106,7 @@ def without_effect(reasons: Iterable[Reason], effect: Effect) -> tuple[Reason, .
 
 
 def awaits_keys(reasons: Iterable[Reason]) -> bool:
-    """Return whether clients that see no marks must get an error for a missing key.
+    """Return whether clients that see no marks must get an error for a missing key, or a list.
 
     They would take "missing" for a deletion. `catching-up` does not count: new seeds and busy
     peers have it, and programs that read optional keys would fail.

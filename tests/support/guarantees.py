@@ -61,6 +61,7 @@ GUARDS = {
     "A response is marked": (
         "mesh/test_small_worlds.py::test_what_was_acknowledged_holds_or_the_answer_is_degraded",
         "peers/state/registry/test_partitions.py",
+        "peers/features/operations/test_restarted_reads.py",
         "peers/features/membership/test_seed_restarts.py::test_restarted_seeds_give_no_unmarked_empty_response",
         *_WAYS_OF_RUNNING,
     ),

@@ -543,7 +543,11 @@ def _missing_in(region: str, reasons: Sequence[Reason], headers: Headers) -> Htt
 
 def _wanted(request: Request, present: str) -> str | None:
     """Return the stamp that the value must have, empty for none; None if any will do."""
-    return "" if is_excluded(request, present, "stamp") else required_tag(request, present, "stamp")
+    if is_excluded(request, present, "stamp"):
+        return ""
+    required = required_tag(request, present, "stamp")
+    # The store must also check `If-None-Match: *` for a missing key, which may be on its way.
+    return "" if required is None and is_excluded(request, "any stamp", "stamp") else required
 
 
 def _content_type(request: Request) -> str | None:

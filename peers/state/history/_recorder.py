@@ -375,7 +375,7 @@ _RECOVERED = {
     "catching-up": "this peer has caught up with its backlog of changes",
     "stalled": "this peer runs again after a pause",
     "disk": "this peer can write to its disk again",
-    "keys-on-disk": "this peer no longer waits for keys from another peer's disk",
+    "keys-on-disk": "this peer no longer waits for keys from a disk",
     "missing-part": "this peer no longer waits for records of other members",
     "alone": "this peer is no longer alone",
     "from-disk": "responses no longer come from this peer's disk",

@@ -9,7 +9,7 @@ the name as stored, and a spelling without a value of its own means the one that
 
 from bisect import bisect_left, insort
 from collections import Counter, deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from itertools import islice
@@ -45,6 +45,7 @@ class Keyspace:
     ) -> None:
         self._writes: dict[str, Writes] = {}
         self._shown = ShownValues()
+        self._previews: dict[str, Write] = {}
         # Inside `together`: the changes that readers do not get yet.
         self._held: Group | None = None
         # Keys that have lost all writes there, and that readers must still find.
@@ -154,6 +155,14 @@ class Keyspace:
         found = self._stored(prefix)
         return list(map(self.name_of, found)) if self._spellings else found
 
+    def readable(self, prefix: str) -> list[str]:
+        """Return `names`, and the keys that have only a preview."""
+        return self._with_previews(self.names(prefix), prefix)
+
+    def _with_previews(self, keys: list[str], prefix: str) -> list[str]:
+        further = [key for key in self._previews if key.startswith(prefix) and key in self._shown]
+        return sorted({*keys, *further}) if further else keys
+
     def _stored(self, prefix: str) -> list[str]:
         spellings, shown = self._spellings, self._shown
         return [
@@ -170,7 +179,7 @@ class Keyspace:
     def present(self, prefix: str) -> dict[str, Write]:
         """Return the writes of `values` by name, as of one moment."""
         start = self._shown.next_group
-        keys = self._stored(prefix)
+        keys = self._with_previews(self._stored(prefix), prefix)
         writes = [*map(self._shown.get, keys)]
         if start.group:
             merged = dict(zip(keys, writes, strict=True)) | start.changes_from_here()
@@ -376,6 +385,16 @@ class Keyspace:
         """Show or hide a key, since its instance has come or gone, or its group is shown."""
         self._show(key, shown(self.history(key), time_ms))
 
+    def preview(self, writes: Mapping[str, Write], time_ms: int) -> None:
+        """Let readers get these values instead of earlier ones, until the next call.
+
+        They are no writes of their keys, so no record has them, and no other peer gets them.
+        """
+        before = self._previews
+        self._previews = {key: each for key, each in writes.items() if shown((each,), time_ms)}
+        for key in before | self._previews:
+            self.update(key, time_ms)
+
     def _after_packed(self, key: str, writes: Writes) -> Writes:
         """Return the writes of a key that its packed deletion, if there is one, does not end."""
         deletion = self.packed.find(key)
@@ -465,6 +484,9 @@ class Keyspace:
     def _show(self, key: str, write: Write | None) -> None:
         if self.hidden_groups and self.is_pending(key):
             return
+        preview = self._previews.get(key)
+        if preview is not None and all(each.id < preview.id for each in self.history(key)):
+            write = preview
         if write is not None and not self._ephemeral.shows(write):
             write = None
         if self._held is not None:

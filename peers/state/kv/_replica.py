@@ -276,7 +276,7 @@ class KeyReplica:
 
     def _forget(self, now: float) -> None:
         """Drop the writes of the mesh that this peer has left, including those from its disk."""
-        self.recovery.forget()
+        self.recovery.forget(now)
         time_ms = self._mesh.clock.time(now)
         for record in list(self.keyspace.forget_before(self.writer.first_stamp, time_ms)):
             if self.keyspace.wanted(record) is None:

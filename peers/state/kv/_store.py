@@ -21,6 +21,8 @@ from gossamer.peers.model import (
     KeyValue,
     RegistryConfig,
     TooLarge,
+    Unavailable,
+    awaits_keys,
     clean_rules,
     holds_rules,
 )
@@ -87,7 +89,7 @@ class KeyValueStore:
 
     def keys(self, prefix: str = "") -> list[str]:
         """Return the keys that begin with a prefix, in order."""
-        return self._keyspace.names(prefix)
+        return self._keyspace.readable(prefix)
 
     def items(self, prefix: str = "") -> Iterator[KeyValue]:
         """Yield the present values of the keys that begin with a prefix, in order."""
@@ -183,7 +185,7 @@ class KeyValueStore:
         key must have no value.
         With `instance` the key ends with that instance, which lookups must show.
         Raises `BadInput`, `TooLarge`, `Changed`, `NotFound` for the instance, or `Unavailable` when
-        this peer is full.
+        this peer is full, or cannot check a stamp since it still awaits keys.
         """
         wanted = self._spelled(
             draft(key, value, self._config.kv_value_bytes, content_type, ttl, instance)
@@ -270,6 +272,8 @@ class KeyValueStore:
     def _check_stamp(self, key: str, wanted: str | None) -> None:
         if wanted is None:
             return
+        if not self._keyspace.stamp(key) and awaits_keys(self._mesh.reasons):
+            raise Unavailable("this peer has not received all keys yet, and may lack this one")
         if wanted == "" and self._keyspace.stamp(key):
             raise Changed("the key has a value already: read it first", field="stamp")
         if wanted != self._keyspace.stamp(key) or self._keyspace.is_pending(key):
@@ -351,6 +355,11 @@ class KeyValueStore:
     def is_restoring(self) -> bool:
         """Return whether readers lack keys that the next ticks restore."""
         return self._replica.recovery.is_restoring()
+
+    @property
+    def is_holding_back(self) -> bool:
+        """Whether readers lack the values of this peer's old disk."""
+        return self._replica.recovery.is_waiting
 
     def metrics(self) -> Iterator[Metric]:
         """Return counters since the start, and present sizes."""

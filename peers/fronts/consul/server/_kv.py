@@ -195,6 +195,7 @@ class KvHandlers:
         headers = show_index(index)
         if found.array is None:
             return _missing(self._catalog, headers)
+        _check_complete(self._catalog)
         return Response(200, found.array.body, headers=headers)
 
     def _encode(self, question: _ListQuery) -> Generator[None, None, _List]:
@@ -328,9 +329,13 @@ def _is_below(name: str, prefix: str) -> bool:
     return name == shown_key(name) or one_name(shown_key(name)).startswith(one_name(prefix))
 
 
-def _missing(catalog: Catalog, headers: Headers) -> Response:
+def _check_complete(catalog: Catalog) -> None:
     if awaits_keys(catalog.reasons_of(None)):
         raise HttpError(500, "No cluster leader: this peer has not received all keys yet")
+
+
+def _missing(catalog: Catalog, headers: Headers) -> Response:
+    _check_complete(catalog)
     return Response(404, b"", b"text/plain; charset=utf-8", headers)
 
 

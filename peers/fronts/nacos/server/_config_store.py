@@ -107,7 +107,8 @@ class ConfigStore:
         return self._digests[found.stamp]
 
     def names(self, tenant: str) -> Iterator[tuple[str, str]]:
-        """Yield the group and the name of each configuration of a namespace."""
+        """Yield the group and the name of each configuration of a namespace; raises as `get`."""
+        self._check_complete()
         for key in self._kv.keys(f"{SETTINGS}{tenant or PUBLIC}/"):
             place = split_key(key)
             if place is not None:

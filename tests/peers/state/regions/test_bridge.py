@@ -9,7 +9,7 @@ from campaigns.exploring import broken_rule
 from real.needed import outside_ci, sampled
 from virtual.regions import Regions
 
-from gossamer.gossip import Capacity
+from gossamer.gossip import Capacity, PreviousLife
 from gossamer.peers import Registration, Unavailable
 from gossamer.peers.state.regions import _format as records
 from gossamer.peers.state.regions._exports import GONE_FOR
@@ -342,6 +342,20 @@ def test_only_the_named_services_and_keys_cross_and_no_import_is_passed_on():
     assert names(world, us[2], "eu") == ["test/billing"]
     assert [*world.directory(eu[2]).other("us").values] == ["shop/a"]
     assert not world.directory(us[2]).other("eu").values
+
+
+@long
+def test_a_bridge_withdraws_no_key_that_it_holds_back_after_days():
+    world, eu, [bridge] = two_regions(1, 1, key_prefixes=("shop/",))
+    world.put(bridge, "shop/a", "1")
+    world.mesh.run_for(1)
+    on_disk = dict(bridge.gossip.parts[bridge.name].records)
+    world.restart(bridge)
+    world.store(bridge).handle_all([PreviousLife(on_disk, 3 * 86_400, kept=True)], bridge.now)
+    for _ in range(35):
+        world.mesh.run_for(2)
+        assert [*world.directory(eu[2]).other("us").values] == ["shop/a"]
+    assert not world.codes(eu[2], "us")
 
 
 @long

@@ -187,11 +187,11 @@ def test_a_new_epoch_begins_with_the_whole_part_in_one_announcement():
 
 def test_the_part_continues_in_another_mesh_and_inherits_nothing_there():
     before, peer = Writer(), Writer()
-    for reason in (REASON, REASON, None, REASON):
-        before.local.doubt(reason)
-    assert (before.events(), peer.local.reason) == ([ConditionChanged()] * 3, None)
+    for reasons in ((REASON,), (REASON,), (), (REASON,)):
+        before.local.doubt(reasons)
+    assert (before.events(), peer.local.reasons) == ([ConditionChanged()] * 3, ())
     peer.local.go_on(before.local, NOW)
-    assert (peer.local.reason, peer.local.spare) == (REASON, before.local.spare)
+    assert (peer.local.reasons, peer.local.spare) == ((REASON,), before.local.spare)
     assert peer.announced() == [(0, 1)]
     peer.local.report_previous_life((EPOCH - 1, 1), {}, None, peer.now)
     assert (peer.events(), peer.announced()) == ([], [])

@@ -43,7 +43,7 @@ class _Core:
         self.members = {}
         self.parts = {gossip.name: gossip.parts[gossip.name]}
         self.joined = True
-        self.doubt = None
+        self.doubts = ()
         self.clock = ScriptedClock()
 
     def __getattr__(self, name: str):
@@ -53,8 +53,8 @@ class _Core:
     def others_living(self) -> int:
         return sum(member.status.living for member in self.members.values())
 
-    def doubt_keys(self, reason) -> None:
-        self.doubt = reason
+    def doubt_keys(self, reasons) -> None:
+        self.doubts = reasons
 
 
 class StoreBench:
@@ -137,4 +137,4 @@ class StoreBench:
 
     @property
     def reason(self) -> str | None:
-        return self.core.doubt and self.core.doubt.code
+        return " ".join(each.code for each in self.core.doubts) or None

@@ -3,12 +3,12 @@
 import pytest
 from virtual.store_bench import START, StoreBench, records_of, write_at
 
-from gossamer.gossip import MemberForgotten, MeshChanged, Status
+from gossamer.gossip import MemberForgotten, MeshChanged, Status, encode
 from gossamer.peers.model import RegistryConfig, TooLarge, Unavailable
 from gossamer.peers.state.kv import record_key
 from gossamer.peers.state.kv._chunks import CHUNK_BYTES
 from gossamer.peers.state.kv._packed_tombstones import pack, read_packed
-from gossamer.peers.state.records import rendezvous_weight, used_quota
+from gossamer.peers.state.records import FORM, KEY_NOTICE, rendezvous_weight, used_quota
 
 LARGE = b"a" * CHUNK_BYTES + b"b"
 HOUR = 3600
@@ -189,8 +189,11 @@ def test_a_peer_without_room_for_a_takeover_says_so_until_the_value_is_safe(reme
     store.set_status("b", Status.LEFT)
     store.run(301)
     assert store.reason == "keys-without-room"
-    assert "capacity for 1 records of keys of b:" in store.core.doubt.text
+    assert "capacity for 1 records of keys of b:" in store.core.doubts[0].text
     assert store.held == ["own"]
+    store.receive("c", {KEY_NOTICE: encode([FORM, 1 << 40])})
+    assert store.reason == "keys-on-disk keys-without-room"
+    store.receive("c", {KEY_NOTICE: None})
     if remedy == "room":
         store.core.withdraw("x\n0", store.now)
         store.run(58)

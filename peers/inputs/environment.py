@@ -1,4 +1,4 @@
-"""The variable with the mesh's key, which the programs that Gossamer starts must not inherit."""
+"""Variables of a process: its namespace, and the mesh's key, which no child may inherit."""
 
 import os
 
@@ -9,3 +9,8 @@ def environment_without_key(*others: str) -> dict[str, str]:
     """Return the variables of this process, without the mesh's key and without `others`."""
     withheld = {MESH_KEY_VARIABLE, *others}
     return {name: value for name, value in os.environ.items() if name not in withheld}
+
+
+def namespace_in_variable() -> str:
+    """Return the value of `GOSSAMER_NAMESPACE`; empty for the default namespace."""
+    return os.environ.get("GOSSAMER_NAMESPACE", "")

@@ -7,13 +7,14 @@ Lookups, watches and registrations do not follow it. The default namespace's ful
 slash, so `deregister(instance.service, instance.id)` would hit another service.
 """
 
-import os
 from functools import lru_cache
+
+from gossamer.peers.inputs.environment import namespace_in_variable
 
 from ._errors import BadInput
 from ._namespaces import full_name
 
-# Checking a name would take a fifth of a balancer's call.
+# So that a namespace is checked once, and not at each call.
 _full_name = lru_cache(1024)(full_name)
 
 
@@ -53,8 +54,3 @@ class OwnNamespace:
                 " pass namespace= to say which one to call",
             )
         return helpers[0] if helpers else namespace_in_variable()
-
-
-def namespace_in_variable() -> str:
-    """Return the value of `GOSSAMER_NAMESPACE`; empty for the default namespace."""
-    return os.environ.get("GOSSAMER_NAMESPACE", "")

@@ -7,7 +7,7 @@ server's ports and directory, and run its handlers a second time.
 from dataclasses import fields
 from functools import cache
 
-from gossamer.peers.model.own_namespace import namespace_in_variable
+from gossamer.peers.inputs.environment import namespace_in_variable
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.system.log import logger
 

@@ -52,7 +52,7 @@ class Site:
         return changes, saved
 
     async def cut_power(self, host):
-        """Switch a host off at this instant, and start it again in a healed network."""
+        """Switch a host off at this instant, and start it again."""
         indexes = [index for index, each in enumerate(self.hosts) if each == host]
         self.town.network.fabric.power_off(host)
         for index in indexes:
@@ -62,11 +62,12 @@ class Site:
             await self.peers[index].left()
             self.disks[index].restore_power()
         self.town.network.fabric.power_on(host)
-        self.town.network.heal()
         for index in indexes:
             self.peers[index] = await self.start(index)
 
     async def assert_kept(self, changes):
+        self.town.network.heal()
+
         def lost():
             return [x for x in changes for peer in self.peers if x.state_at(peer) != x.state]
 
@@ -98,6 +99,24 @@ async def test_slow_syncs_mark_nothing_beside_another_host(host, tmp_path, autoj
         assert saved == changes
         await site.cut_power(host)
         await site.assert_kept(saved)
+
+
+async def test_a_writer_that_returns_behind_a_cut_keeps_what_only_another_host_had(
+    tmp_path, autojump_clock
+):
+    async with open_site(tmp_path, [HOST, OTHER_HOST], sync_seconds=3) as site:
+        changes, _ = await site.write_through_every_interface()
+        site.peers[0].begin_maintenance()
+        await site.peers[0].secure()
+        site.town.network.cut([HOST], [OTHER_HOST])
+        await site.cut_power(HOST)
+        await trio.sleep(5)
+        later = Change("key", 99, "value")
+        site.peers[0].kv.put(later.key, later.state)
+        await site.peers[0].secure()
+        await trio.sleep(20)
+        await site.assert_kept([*changes, later])
+        assert site.peers[0].info().maintenance
 
 
 async def test_slow_syncs_mark_every_change_on_one_host(tmp_path, autojump_clock):

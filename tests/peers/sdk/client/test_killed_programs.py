@@ -40,8 +40,13 @@ def stack():
 
 
 @pytest.fixture
-def peer(stack):
-    config = PeerConfig(name="a", bind="127.0.0.1:0", http=free_address(), profile="local")
+def settings():
+    return {}
+
+
+@pytest.fixture
+def peer(stack, settings):
+    config = PeerConfig(bind="127.0.0.1:0", http=free_address(), profile="local", **settings)
     peer = stack.enter_context(run_in_thread(config))
     peer.joined(LIMIT)
     return peer
@@ -115,6 +120,25 @@ def test_a_killed_server_and_the_next_user_of_its_port_get_no_calls(way, peer, s
         throughout(lambda: chosen_ports(peer) == {1}, QUIET)
     assert way == "exec" or peer.kv.get(f"of/{port}")
     start_server(way, port)
+
+
+class TestTokens:
+    TOKEN = "t" * 32
+
+    @pytest.fixture
+    def settings(self, tmp_path):
+        file = tmp_path / "tokens"
+        file.write_text(f"[carts]\ntoken = {self.TOKEN!r}\nscopes = ['register:carts']\n")
+        file.chmod(0o600)
+        return {"http_token_file": file}
+
+    @pytest.mark.processes
+    def test_exec_needs_no_other_scope_for_its_stream(self, peer, start_server, monkeypatch):
+        monkeypatch.setenv("GOSSAMER_TOKEN", self.TOKEN)
+        port = free_port()
+        os.killpg(start_server("exec", port).pid, signal.SIGKILL)
+        eventually(lambda: peer.find("carts", str(port)).failing, LIMIT)
+        assert not peer.info().refused
 
 
 @pytest.mark.processes

@@ -2,6 +2,7 @@
 
 import io
 import json
+import os
 import pickle
 import signal
 import socket
@@ -116,6 +117,12 @@ def test_a_keeper_serves_the_workers_of_another_release(change, kind, tmp_path):
         (tmp_path / "sick").unlink()
         eventually(lambda: shown() == ("UP", 5, after), 60)
         assert (keepers_in(tmp_path), peer.find("shop", "one").owner) == (keepers, first.owner)
+
+        os.kill(*map(int, keepers), signal.SIGKILL)
+        eventually(lambda: [*keepers_in(tmp_path).values()] == [after], 60)
+        if kind == "embedded":
+            eventually(lambda: {each.owner for each in peer.lookup("shop")} - {first.owner}, 60)
+        assert peer.wait_for("shop", timeout=60)[0].weight == 5
 
         server.terminate()
         assert server.wait(60) == 0

@@ -441,8 +441,7 @@ class ListCache:
             if reason is not None:
                 entry = {**built, "Checks": as_last_resort(built["Checks"], reason)}
             if question.kind != "health/service":
-                own = [check for check in entry["Checks"] if check["ServiceID"]]
-                yield from _items_of_checks(own, question, fits) or (None,)
+                yield from _items_of_checks(entry["Checks"], question, fits) or (None,)
             else:
                 is_listed = _passes(entry, question) and (reason is None or fits(entry))
                 yield ListItem(None, entry) if is_listed else None
@@ -525,7 +524,12 @@ def _passes(entry: Document, question: ListQuery) -> bool:
 def _items_of_checks(
     checks: Iterable[Document], question: ListQuery, fits: Predicate
 ) -> list[ListItem]:
-    return [ListItem(None, check) for check in checks if _fits(check, question, fits)]
+    """Return the items for an instance's own checks; those of nodes are listed apart."""
+    return [
+        ListItem(None, check)
+        for check in checks
+        if check["ServiceID"] and _fits(check, question, fits)
+    ]
 
 
 def _seniority(instance: Instance) -> tuple[bool, float]:

@@ -4,8 +4,9 @@ Traefik avoids an instance with a check that has the id of a maintenance, and fa
 passing check. No check becomes critical, or cleanup jobs would deregister the instance.
 """
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from functools import cache
+from itertools import product
 
 from gossamer.peers.model import Canary, Instance
 from gossamer.peers.model.last_resorts import last_resorts
@@ -22,27 +23,34 @@ def find_last_resorts(
     An entry with a critical check is left alone: monitoring would take it for a maintenance.
     """
     usable: list[Instance] = []
-    subsets: dict[tuple[str, bool], list[Instance]] = {}
-    routes_of = cache(_routes_of)
+    # Most instances are alike in what clients may need, so that is worked out once for them.
+    alike = defaultdict[tuple[bool, bool, tuple[str, ...]], list[int]](list)
     for instance, entry in entries:
         checks = entry["Checks"]
         statuses = {check["Status"] for check in checks}
-        if "critical" in statuses:
-            continue
-        usable.append(instance)
-        routes = routes_of(*checks[-1]["ServiceTags"]) if by_route else ()
-        if instance.port:
-            routes = ("port", *routes)
-        for route in routes:
-            subsets.setdefault((route, False), []).append(instance)
-        for route in ("", *routes) if statuses == {"passing"} else ():
-            subsets.setdefault((route, True), []).append(instance)
-    smaller = [subset for subset in subsets.values() if len(subset) < len(usable)]
-    return last_resorts(usable, canary, smaller)
+        if "critical" not in statuses:
+            kind = statuses == {"passing"}, instance.port > 0, tuple(checks[-1]["ServiceTags"])
+            alike[kind].append(len(usable))
+            usable.append(instance)
+    by_need = defaultdict[tuple[str, bool], list[int]](list)
+    for (passes, has_port, tags), positions in alike.items():
+        routes = _routes_of(tags) if by_route else ()
+        for need in product({"", "port" if has_port else "", *routes}, {False, passes}):
+            by_need[need] += positions
+    subsets = [
+        [usable[position] for position in sorted(positions)]
+        for positions in by_need.values()
+        if len(positions) < len(usable)
+    ]
+    return last_resorts(usable, canary, subsets)
 
 
-def _routes_of(*tags: str) -> tuple[str, ...]:
-    """Return the routes that Traefik or fabio give an instance with these tags."""
+def _routes_of(tags: Iterable[str]) -> set[str]:
+    """Return the routes that Traefik or fabio give an instance with these tags.
+
+    `urlprefix-/a weight=0.1` gives `urlprefix-/a`, and each tag of a Traefik router gives itself.
+    With `traefik.enable=true` it also gives `enabled TAG`, since Traefik may ignore the others.
+    """
     words = {tag.strip().lower() for tag in tags}
     routes = {word.split()[0] for word in words if word.startswith("urlprefix-")}
     # Traefik's prefix is a setting, and a service without a router gets a default one.
@@ -51,7 +59,7 @@ def _routes_of(*tags: str) -> tuple[str, ...]:
         routes |= routers
         if any(word.endswith(".enable=true") for word in words):
             routes |= {f"enabled {router}" for router in routers}
-    return tuple(routes)
+    return routes
 
 
 def as_last_resort(checks: Sequence[Document], reason: str) -> list[Document]:

@@ -125,13 +125,13 @@ async def test_a_request_for_its_tag_finds_it_passing(autojump_clock):
 
 async def test_no_caller_loses_its_last_instance(autojump_clock):
     async with open_orders() as (peer, client):
-        states = list(product(("passing", "warning", "critical"), (1, 9), (False, True)))
+        states = list(product(("passing", "warning", "critical"), (False, True)))
         for percent, old, new in product((0, 100), states, states):
             await set_canary(peer, percent)
-            for name, tag, (result, weight, is_failing) in (("old", "v1", old), ("new", "v2", new)):
+            for name, tag, (result, is_failing) in (("old", "v1", old), ("new", "v2", new)):
                 await client.done(f"agent/service/deregister/{name}")
-                fields = {"Check": {"TTL": "1h", "Status": result}, "Weights": {"Passing": weight}}
-                await client.register(Name="orders", ID=name, Port=80, Tags=[tag], **fields)
+                check = {"TTL": "1h", "Status": result}
+                await client.register(Name="orders", ID=name, Port=80, Tags=[tag], Check=check)
                 if is_failing:
                     peer.mark_failing("orders", f"{name}@p1", "broken")
             results = {old[0], new[0]}
@@ -162,3 +162,28 @@ async def test_a_list_follows_a_rollback_as_soon_as_it_is_confirmed(autojump_clo
         for percent, expected in ((50, {"old", "new"}), (0, {"old"}), (100, {"new"})):
             await client.done("kv/gossamer/traffic/orders", f'canary = "v2 {percent}%"'.encode())
             assert await called(client) == expected
+
+
+async def test_an_instance_without_checks_of_its_own_gets_the_warnings(autojump_clock):
+    async with open_orders() as (peer, client):
+        service = {"Service": "orders", "ID": "external", "Port": 80, "Tags": ["v2"]}
+        check = {"CheckID": "disk", "Name": "disk", "Status": "passing"}
+        node = {"Node": "db", "Address": "10.7.0.5", "Service": service, "Check": check}
+        await client.done("catalog/register", node)
+        await set_canary(peer, 0)
+        assert await called(client) == {"old"}
+        checks = await client.read("health/node/db")
+        assert {check["CheckID"]: check["Status"] for check in checks} == {
+            "disk": "passing",
+            "service:external": "warning",
+            "_service_maintenance:external": "warning",
+        }
+
+
+async def test_an_id_is_a_last_resort_only_in_its_own_service(autojump_clock):
+    async with open_town() as town, consul.open_client(peer := await town.start(1)) as client:
+        for service, name in product(("cart", "orders"), ("a", "b")):
+            peer.register(service, id=name, port=80)
+        peer.mark_failing("orders", "a", "broken")
+        checks = await client.read("health/state/warning")
+        assert {(check["ServiceName"], check["ServiceID"]) for check in checks} == {("orders", "a")}

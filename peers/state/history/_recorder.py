@@ -97,8 +97,8 @@ _CHANGES = {
     "expired": "is {status}: its override has expired",
     "moved": "has moved to the peer {owner}",
     "unmarked": "is no longer marked as failing",
-    "unverified": "is unverified: its peer {owner} does not respond",
-    "verified": "is verified again: its peer {owner} responds",
+    "unverified": "is unverified: its peer {owner} cannot confirm it",
+    "verified": "is verified again by its peer {owner}",
 }
 
 

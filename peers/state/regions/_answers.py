@@ -57,7 +57,7 @@ _KEPT = 4096
 
 _UNVERIFIED = Reason(
     "unverified",
-    "some instances may be gone, since their peers do not respond; see the field 'verified'",
+    "some instances may be gone, since their peers cannot confirm them; see the field 'verified'",
 )
 
 Wanted = Callable[[Any], bool] | None

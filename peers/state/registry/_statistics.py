@@ -12,7 +12,7 @@ REGISTRY: tuple[Statistic, ...] = (
     gauge(
         "instances_unverified",
         "instances",
-        "Instances whose owner does not respond to this peer, so that they may be out of date.",
+        "Instances that their owner cannot confirm to this peer, so that they may be out of date.",
     ),
     gauge("services", "services", "Services that have an instance."),
     gauge(

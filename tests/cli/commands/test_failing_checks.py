@@ -50,7 +50,7 @@ def test_published_results_have_the_fields_of_runs(answers: dict[str, Any]) -> N
 def test_results_of_a_silent_peer_are_marked(answers: dict[str, Any]) -> None:
     """Nobody runs these checks, perhaps."""
     answers["/v1/services/orders/instances/one"] = {**INSTANCE, "verified": False}
-    assert "host-5 does not respond" in gossamer("checks", "orders", "one").err
+    assert "host-5 cannot confirm these results" in gossamer("checks", "orders", "one").err
 
 
 SERVICES = {

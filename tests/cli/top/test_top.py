@@ -218,7 +218,7 @@ def test_enter_opens_an_instance(mesh: MeshView) -> None:
     assert any("two of shop" in line for line in lines)
     assert LONG in right_of(lines, "tcp is critical")
     assert right_of(lines, "team=a").startswith("team=a")
-    assert "its peer does not respond" in right_of(lines, "unverified")
+    assert "its peer cannot confirm it" in right_of(lines, "unverified")
     low = draw(screen, height=14)
     assert len(low) <= 14
     screen.press("page-down")

@@ -137,7 +137,7 @@ _FEW = 4
 
 _UNVERIFIED = Reason(
     "unverified",
-    "some instances may be gone, since their peers do not respond; see the field 'verified'",
+    "some instances may be gone, since their peers cannot confirm them; see the field 'verified'",
 )
 
 

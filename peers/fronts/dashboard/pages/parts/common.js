@@ -6,7 +6,7 @@ import { mesh, subscribe } from "../state/mesh.js";
 export { confirm } from "./actions.js";
 
 // The reasons whose text refers to a field of the API.
-const OWN_WORDS = { unverified: "some instances may be gone, since their peers do not respond" };
+const OWN_WORDS = { unverified: "some instances may be gone, since their peers cannot confirm them" };
 
 /** Render the caller again whenever the mesh changes. */
 export function useMesh() {

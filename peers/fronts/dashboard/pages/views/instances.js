@@ -90,7 +90,7 @@ export function addressOf({ address, port }) {
   return address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
 }
 
-/** An instance that was `UP` may be gone if its peer does not respond. */
+/** An instance that was `UP` may be gone if its peer cannot confirm it. */
 export function statusOf({ status, verified, suspect, failing, ejected, checks = [] }) {
   if (status === "UP" && !verified) return { value: "UP, unverified", kind: "unverified" };
   if (status === "UP" && failing) return { value: "UP, failing", kind: "down" };
@@ -120,7 +120,7 @@ export function why({ override, output, own_status: own, status, verified, suspe
     own !== status && html`<div class="quiet">it reports ${own}</div>`,
     ...failing.map((check) => html`<div>${check.name === "check" ? "its check" : `check ${check.name}`} is ${check.status}${check.output && `: ${check.output}`}</div>`),
     !failing.length && report && html`<div class="quiet">${report}</div>`,
-    !verified && html`<div class="quiet">its peer does not respond, so it may be gone</div>`,
+    !verified && html`<div class="quiet">its peer cannot confirm it, so it may be gone</div>`,
     suspect && html`<div class="quiet">its peer is hard to reach, so it is a last resort</div>`,
   ];
 }

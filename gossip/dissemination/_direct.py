@@ -9,8 +9,7 @@ If a member first gets the change from another peer than the owner, datagrams ar
 then does as the owner did: it sends it to all, and repeats that. Piggybacking and anti-entropy
 reach the remaining members.
 
-The owner marks such a delta, so members need not agree that it is occasional. Those of earlier
-versions ignore the mark, and pass the delta on like any other.
+The owner marks such a delta, so members need not agree that it is occasional.
 """
 
 from bisect import bisect_left

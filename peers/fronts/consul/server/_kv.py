@@ -4,7 +4,7 @@ The index of an answer about one key is its `ModifyIndex`, since clients use eit
 With small indexes the two differ, and both work.
 
 A key of the store cannot end with a slash, so the folder `a/` is stored as `a/.consul-folder`.
-All interfaces, exports and earlier versions can read and delete such a key.
+That is an ordinary key, so other interfaces and exports need no rule for folders.
 """
 
 from base64 import b64encode

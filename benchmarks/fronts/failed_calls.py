@@ -1,6 +1,6 @@
 """Failed calls behind Traefik after five faults, with Gossamer and with real Consul.
 
-It needs root, nftables, and the Consul and Traefik of `make interop`. It takes about 12 minutes.
+It needs root, nftables, and the Consul and Traefik of `make interop`. It takes about 11 minutes.
 
 Each column of each run has five hosts of its own in network namespaces: Consul's one server or our
 one seed, three hosts with an application, and the caller's. Every host runs an agent or a peer with

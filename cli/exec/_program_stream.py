@@ -38,4 +38,6 @@ def _read(client: PeerClient, topic: str) -> bool:
         if was_open := connection.read_head() == 200:
             for _ in connection.pieces():
                 trio.from_thread.check_cancelled()
+                if connection.has_old_token():
+                    break  # so that the peer sees the old token fall out of use
     return was_open

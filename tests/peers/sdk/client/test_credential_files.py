@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import signal
+import socket
 from contextlib import ExitStack
 from pathlib import Path
 from secrets import token_hex
@@ -212,6 +213,25 @@ def test_a_streaming_command_leaves_its_old_token_before_that_is_revoked(config)
 
         read()
         assert_only_the_new_token_is_used(peer, read)
+
+
+@pytest.mark.processes
+def test_exec_leaves_its_old_token_before_that_is_revoked(config):
+    """The peer counts an open stream as a use once a second, and `exec` has one."""
+
+    def is_old_one_unused():
+        used = peer.info().tokens
+        return used["ops:2"] and used["ops:2"] - used["ops:1"] > 3
+
+    with run_in_thread(config) as peer, socket.create_server(("127.0.0.1", 0)) as listener:
+        port, http = str(listener.getsockname()[1]), f"https://{config.http}"
+        flags = "--port", port, "--http", http, "--grace", "0"
+        with spawn("exec", "web", *flags, "--", "sleep", "600") as process, ExitStack() as stack:
+            stack.callback(process.terminate)
+            eventually(lambda: peer.lookup("web"), LIMIT)
+            write("token", NEW.encode())
+            eventually(is_old_one_unused, LIMIT)
+            assert [each.failing for each in peer.lookup("web")] == [False]
 
 
 def test_a_client_may_get_its_new_token_before_the_peer(config, connect):

@@ -10,6 +10,7 @@ from virtual.whole_peers import alive, ids, until
 
 from gossamer import Unavailable
 from gossamer.peers.model import Drain, Selector
+from gossamer.peers.state.assembly import PeerState
 
 pytestmark = pytest.mark.long
 
@@ -63,6 +64,26 @@ async def test_consul_gets_errors_until_the_keys_are_back(autojump_clock, town, 
         await until(lambda: not peer.kv.reasons, 60)
         assert (await consul.another().put("kv/app/limit?cas=0", b"10")).body == b"false"
         assert (await consul.another().get("kv/app/limit?raw")).body == b"500"
+
+
+async def test_the_wait_is_reported_before_the_first_turn(
+    autojump_clock, town, tmp_path, monkeypatch
+):
+    """After a slow start, requests are no longer held, and can come before that turn."""
+    start, codes = PeerState.start, []
+
+    def start_and_read(state, now, observers):
+        followers = start(state, now, observers)
+        codes.extend(reason.code for reason in state.registry.reasons)
+        return followers
+
+    peer = await town.start(1, data_dir=tmp_path)
+    fill(peer)
+    await crash(peer)
+    await trio.sleep(WEEKEND)
+    monkeypatch.setattr(PeerState, "start", start_and_read)
+    await town.start(1, data_dir=tmp_path)
+    assert codes == ["keys-on-disk"]
 
 
 async def test_drains_and_rules_apply_at_that_peer_alone(autojump_clock, town, tmp_path):

@@ -106,7 +106,7 @@ def without_effect(reasons: Iterable[Reason], effect: Effect) -> tuple[Reason, .
 
 
 def awaits_keys(reasons: Iterable[Reason]) -> bool:
-    """Return whether clients that see no marks must get an error for a missing key, or a list.
+    """Return whether clients that see no marks must get an error for a missing key.
 
     They would take "missing" for a deletion. `catching-up` does not count: new seeds and busy
     peers have it, and programs that read optional keys would fail.

@@ -168,6 +168,10 @@ class KeyListing(KeyValueAccess, Protocol):
         """Return the values that `each` would yield now, by key; they have no `reasons`."""
         ...
 
+    def _lacks_stored_keys(self) -> bool:
+        """Return whether clients that see no marks must get an error for any list."""
+        ...
+
 
 class _Loaded(NamedTuple):
     id: str

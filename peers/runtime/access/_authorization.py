@@ -421,6 +421,10 @@ class GuardedKeyValues(Guarded):
         stored: Mapping[str, StoredValue] = self._target._stored(prefix)
         return stored
 
+    def _lacks_stored_keys(self) -> bool:
+        """As `KeyListing._lacks_stored_keys`; it needs no scope."""
+        return bool(self._target._lacks_stored_keys())
+
     def _require(self, caller: Caller, scope: str, given: Mapping[str, Any]) -> None:
         if scope.startswith("kv:write:"):
             self._require_writing(caller, given)

@@ -87,6 +87,13 @@ class KeyValueStore:
         """Return the stamp of a key's value; empty if it has none."""
         return self._keyspace.stamp(self._keyspace.spellings(key)[0])
 
+    def lacks_stored_keys(self) -> bool:
+        """Return whether this peer awaits the keys of a disk, and shows none from its own.
+
+        A peer that shows its own disk nearly always has all keys, and may wait for 15 minutes.
+        """
+        return awaits_keys(self._mesh.reasons) and not self._replica.recovery.shows_disk
+
     def keys(self, prefix: str = "") -> list[str]:
         """Return the keys that begin with a prefix, in order."""
         return self._keyspace.readable(prefix)
@@ -272,7 +279,7 @@ class KeyValueStore:
     def _check_stamp(self, key: str, wanted: str | None) -> None:
         if wanted is None:
             return
-        if not self._keyspace.stamp(key) and awaits_keys(self._mesh.reasons):
+        if not self._keyspace.stamp(key) and self.lacks_stored_keys():
             raise Unavailable("this peer has not received all keys yet, and may lack this one")
         if wanted == "" and self._keyspace.stamp(key):
             raise Changed("the key has a value already: read it first", field="stamp")

@@ -71,6 +71,7 @@ _SLICE_BYTES = 512 * 1024
 # Lists are kept, since many clients ask for the same ones, and a change leaves most values alone.
 _KEPT_BYTES = 16 * 1024 * 1024
 _KEPT_CREATED = 4096
+_INCOMPLETE = "No cluster leader: this peer has not received all keys yet"
 
 DeleteUnseen = Callable[[str, str | None], object]
 """Deletes the earlier values under a prefix that arrive later, by an author; checks no rights."""
@@ -195,7 +196,8 @@ class KvHandlers:
         headers = show_index(index)
         if found.array is None:
             return _missing(self._catalog, headers)
-        _check_complete(self._catalog)
+        if self._kv._lacks_stored_keys():
+            raise HttpError(500, _INCOMPLETE)
         return Response(200, found.array.body, headers=headers)
 
     def _encode(self, question: _ListQuery) -> Generator[None, None, _List]:
@@ -329,13 +331,9 @@ def _is_below(name: str, prefix: str) -> bool:
     return name == shown_key(name) or one_name(shown_key(name)).startswith(one_name(prefix))
 
 
-def _check_complete(catalog: Catalog) -> None:
-    if awaits_keys(catalog.reasons_of(None)):
-        raise HttpError(500, "No cluster leader: this peer has not received all keys yet")
-
-
 def _missing(catalog: Catalog, headers: Headers) -> Response:
-    _check_complete(catalog)
+    if awaits_keys(catalog.reasons_of(None)):
+        raise HttpError(500, _INCOMPLETE)
     return Response(404, b"", b"text/plain; charset=utf-8", headers)
 
 

@@ -158,6 +158,9 @@ class _ExportedKeys:
     def _stored(self, prefix: str) -> dict[str, StoredValue]:
         return dict(as_stored(self._each(prefix)))
 
+    def _lacks_stored_keys(self) -> bool:
+        return False
+
     def history(self, _: str) -> tuple[KeyValue, ...]:
         return ()
 

@@ -13,7 +13,7 @@ from gossamer.peers.fronts.nacos.codec import (
     type_of,
 )
 from gossamer.peers.model import BadInput, Changed, KeyValue, Reason, Unavailable, awaits_keys
-from gossamer.peers.model.api import BoundedMap, Expected, KeyValueAccess
+from gossamer.peers.model.api import BoundedMap, Expected, KeyListing
 
 from ._change_callbacks import Subscribers
 
@@ -63,9 +63,9 @@ class ConfigStore:
 
     def __init__(
         self,
-        kv: KeyValueAccess,
+        kv: KeyListing,
         *,
-        own: KeyValueAccess | None = None,
+        own: KeyListing | None = None,
         reasons: Callable[[], Iterable[Reason]] = tuple,
     ) -> None:
         """`kv` checks the rights of the present caller; `own` is for work between requests.
@@ -108,8 +108,10 @@ class ConfigStore:
 
     def names(self, tenant: str) -> Iterator[tuple[str, str]]:
         """Yield the group and the name of each configuration of a namespace; raises as `get`."""
-        self._check_complete()
-        for key in self._kv.keys(f"{SETTINGS}{tenant or PUBLIC}/"):
+        keys = self._kv.keys(f"{SETTINGS}{tenant or PUBLIC}/")
+        if not keys or self._kv._lacks_stored_keys():
+            self._check_complete()
+        for key in keys:
             place = split_key(key)
             if place is not None:
                 yield place[1:]

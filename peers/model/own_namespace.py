@@ -1,7 +1,8 @@
 """Calls by name stay in the program's namespace: its helper's, or else `GOSSAMER_NAMESPACE`.
 
-Nothing falls back to the default namespace. The namespace is read at each call, since a module may
-make its clients before its helper.
+Nothing falls back to the default namespace. Clients ask their handle at each call, since a module
+may make them before its helper. A handle reads the variable once: that takes half as long as a
+whole choice.
 
 Lookups, watches and registrations do not follow it. The default namespace's full names have no
 slash, so `deregister(instance.service, instance.id)` would hit another service.
@@ -23,23 +24,26 @@ class OwnNamespace:
 
     def __init__(self) -> None:
         self.of_helpers: tuple[str, ...] = ()
+        # None if the helpers disagree.
+        self._namespace: str | None = namespace_in_variable()
 
     def add_helper(self, namespace: str) -> None:
         """Note that the handle belongs to a helper that registers in this namespace."""
         if namespace not in self.of_helpers:
             self.of_helpers += (namespace,)
+            self._namespace = namespace if len(self.of_helpers) == 1 else None
 
     def full_name(self, service: str) -> str:
         """Return the service that a call by this plain name means; raises `BadInput`."""
-        namespace = self._read()
-        return _full_name(service, namespace) if namespace else service
+        return service if self._namespace == "" else _full_name(service, self._read())
 
     def check_choice(self, service: str, namespace: str | None) -> None:
         """Raise `BadInput` if `choose` might mean either the program's or the default namespace.
 
         It takes names as `lookup` does, since programs divide work with the two.
         """
-        if namespace is None and "/" not in str(service) and (own := self._read()):
+        if self._namespace != "" and namespace is None and "/" not in str(service):
+            own = self._read()
             raise BadInput(
                 "namespace",
                 f"this program runs in the namespace {own!r}: to choose {service!r}, pass"
@@ -47,10 +51,11 @@ class OwnNamespace:
             )
 
     def _read(self) -> str:
-        if len(helpers := self.of_helpers) > 1:
+        if self._namespace is None:
+            first, second, *_ = self.of_helpers
             raise BadInput(
                 "namespace",
-                f"this handle has helpers in the namespaces {helpers[0]!r} and {helpers[1]!r}:"
+                f"this handle has helpers in the namespaces {first!r} and {second!r}:"
                 " pass namespace= to say which one to call",
             )
-        return helpers[0] if helpers else namespace_in_variable()
+        return self._namespace

@@ -112,13 +112,15 @@ def test_a_helper_in_the_default_namespace_calls_there_and_warns(given, monkeypa
 
 
 def test_without_a_helper_the_variable_decides(peer, monkeypatch):
-    assert reached(peer) == "p"
+    with attach(address_of(peer), first_wait=60) as program:
+        assert reached(program) == "p"
     monkeypatch.setenv("GOSSAMER_NAMESPACE", "staging")
     with attach(address_of(peer), first_wait=60) as program:
         assert reached(peer) == reached(program) == "s"
     assert reached(peer, namespace="") == "p"
     monkeypatch.setenv("GOSSAMER_NAMESPACE", "blue")
-    assert balanced(Balancer(peer, "staging/pay")) == "s"
+    with attach(address_of(peer), first_wait=60) as program:
+        assert balanced(Balancer(program, "staging/pay")) == "s"
 
 
 def test_clients_that_precede_the_helper_follow_it(peer):

@@ -45,7 +45,6 @@ class Keyspace:
     ) -> None:
         self._writes: dict[str, Writes] = {}
         self._shown = ShownValues()
-        self._previews: dict[str, Write] = {}
         # Inside `together`: the changes that readers do not get yet.
         self._held: Group | None = None
         # Keys that have lost all writes there, and that readers must still find.
@@ -160,7 +159,8 @@ class Keyspace:
         return self._with_previews(self.names(prefix), prefix)
 
     def _with_previews(self, keys: list[str], prefix: str) -> list[str]:
-        further = [key for key in self._previews if key.startswith(prefix) and key in self._shown]
+        shown = self._shown
+        further = [key for key in shown.previews if key.startswith(prefix) and key in shown]
         return sorted({*keys, *further}) if further else keys
 
     def _stored(self, prefix: str) -> list[str]:
@@ -390,9 +390,9 @@ class Keyspace:
 
         They are no writes of their keys, so no record has them, and no other peer gets them.
         """
-        before = self._previews
-        self._previews = {key: each for key, each in writes.items() if shown((each,), time_ms)}
-        for key in before | self._previews:
+        previews = {key: each for key, each in writes.items() if shown((each,), time_ms)}
+        before, self._shown.previews = self._shown.previews, previews
+        for key in before | previews:
             self.update(key, time_ms)
 
     def _after_packed(self, key: str, writes: Writes) -> Writes:
@@ -484,7 +484,7 @@ class Keyspace:
     def _show(self, key: str, write: Write | None) -> None:
         if self.hidden_groups and self.is_pending(key):
             return
-        preview = self._previews.get(key)
+        preview = self._shown.previews.get(key)
         if preview is not None and all(each.id < preview.id for each in self.history(key)):
             write = preview
         if write is not None and not self._ephemeral.shows(write):

@@ -35,6 +35,8 @@ class ShownValues(dict[str, Write]):
     def __init__(self) -> None:
         self.next_group = GroupSlot()
         """The end of the list; it has a group only while that is being applied."""
+        self.previews: dict[str, Write] = {}
+        """Values that are shown without being writes of their keys; see `Keyspace.preview`."""
 
     def latest(self, key: str) -> Write | None:
         """Return a value that is no older than one which a reader of groups has seen."""

@@ -15,3 +15,5 @@ http:
         attempts: 3
         status: ["502", "504"]
         disableRetryOnNetworkError: true
+        # For this, Traefik first reads each body into memory, and refuses a larger one with 413.
+        maxRequestBodyBytes: 2097152

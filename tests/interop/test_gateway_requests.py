@@ -254,6 +254,10 @@ TABLE = {
     "an event stream": row(read_events, {ALL: ["data: first", "data: second"]}),
     "a body of 1 MB": row(upload, {ALL: 200}, size=2**20),
     "a larger body": row(upload, {ALL: 200, NGINX: 413}, size=2**20 + 1),
+    "a body over 2 MB": row(upload, {ALL: 200, NGINX + TRAEFIK: 413}, size=2**21 + 1),
+    "a large body without retries": row(
+        upload, {TRAEFIK: 200}, (("retry-responses@file, ", ""),), size=2**23
+    ),
     "the client's address": row(received, {ALL: ["CLIENT"]}, names=["client"], headers={}),
     "a claimed address": row(received, {ALL: ["CLIENT", "http"]}, names=FORWARDED, headers=CLAIMS),
     "behind a proxy": row(

@@ -38,12 +38,12 @@ def credentials_from_env(
     key: str | None = None,
 ) -> Credentials:
     """Return the credentials in these files, or else in the environment; raises `ValueError`."""
-    token_file = token_file or os.environ.get("GOSSAMER_TOKEN_FILE")
+    token_file = token_file or os.environ.get("GOSSAMER_TOKEN_FILE") or None
     return Credentials(
         _read_token(token_file),
-        cacert or os.environ.get("GOSSAMER_CACERT"),
-        cert or os.environ.get("GOSSAMER_CERT"),
-        key or os.environ.get("GOSSAMER_KEY"),
+        cacert or os.environ.get("GOSSAMER_CACERT") or None,
+        cert or os.environ.get("GOSSAMER_CERT") or None,
+        key or os.environ.get("GOSSAMER_KEY") or None,
         None if token_file is None else _path_to_follow(token_file),
     )
 
@@ -54,7 +54,7 @@ def _path_to_follow(file: str) -> str | None:
 
 
 def _read_token(file: str | None) -> str | None:
-    text = os.environ.get("GOSSAMER_TOKEN")
+    text = os.environ.get("GOSSAMER_TOKEN") or None
     try:
         if file is not None:
             return read_token_file(file)

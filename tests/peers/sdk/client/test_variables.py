@@ -86,3 +86,13 @@ def test_a_configuration_and_a_test_mesh_read_none(monkeypatch):
     monkeypatch.setenv("GOSSAMER_ZONE", "shell")
     with memory_mesh(1) as mesh:
         assert PeerConfig().zone is mesh.peers[0].config.zone is None
+
+
+def test_an_empty_variable_counts_as_not_set(default_peer, monkeypatch):
+    monkeypatch.setenv("GOSSAMER_HTTP", address_of(default_peer))
+    for name in ("TOKEN", "TOKEN_FILE", "CACERT", "CERT", "KEY", "TLS_SERVER_NAME"):
+        monkeypatch.setenv(f"GOSSAMER_{name}", "")
+    default_peer.kv.put("a", "x")
+    for connect in (attach, Client):
+        with connect(timeout=30) as handle:
+            assert handle.kv.get("a").value == b"x"

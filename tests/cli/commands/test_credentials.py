@@ -54,8 +54,8 @@ def test_a_peer_knows_the_printed_token_by_its_name_and_scopes(name):
     second = run(f"tokengen {name} read register:orders-*").out
     tokens = read_tokens("tokens.toml")
     assert tokens.find(first.strip().encode()).name == "first"
-    token = tokens.find(second.strip().encode(), name)
-    assert token.scopes.texts == ("read", "register:orders-*")
+    token = tokens.find(second.strip().encode())
+    assert (token.name, token.scopes.texts) == (name, ("read", "register:orders-*"))
     assert mode_of("tokens.toml") == 0o600
 
 

@@ -15,6 +15,7 @@ from trio.testing import MockClock
 
 from gossamer.cli.exec._sidecar_metrics import TLS_METRICS
 from gossamer.gossip import Kind, Metric
+from gossamer.peers.fronts.prometheus._mount import _TOKEN_USE
 from gossamer.peers.fronts.prometheus._outages import Outages
 from gossamer.peers.fronts.prometheus._services import expose_services
 
@@ -56,7 +57,7 @@ async def test_queries_use_metrics_and_labels_that_exist(
     autojump_clock: MockClock, tmp_path: Path
 ) -> None:
     """A query for a renamed metric would show nothing, without any error."""
-    metrics = await all_metrics(tmp_path)
+    metrics = [*await all_metrics(tmp_path), Metric(_TOKEN_USE, 0)]
     of_services = (await expose_services([], ["db"]) + Outages().expose([], [], 0)).decode()
     known = {*_names(metrics), *re.findall(r"# TYPE (\w+)", of_services + TLS_METRICS.decode())}
     labels = {"job", "instance", "le"} | {label for each in metrics for label in each.labels}

@@ -101,7 +101,7 @@ def test_commands_that_run_at_once_lose_nothing():
     commands += [spawn("certgen", name) for name in names]
     printed = [command.communicate()[0].strip() for command in commands]
     for name, token in zip(names, printed, strict=False):
-        assert read_tokens("tokens.toml").find(token.encode(), name)
+        assert read_tokens("tokens.toml").find(token.encode()).name == name
         handshake(name, name)
 
 

@@ -607,8 +607,7 @@ def test_the_mesh_soon_accepts_a_peer_whose_counters_are_restored(is_outbid):
     mesh, _, peers = keyed_mesh(ring(ONE), peers=4)
     mesh.run_for(300.0)
     restored = peers[1].gossip.inside
-    for sender in restored.context.seal._senders.values():
-        sender.counter = 0
+    restored.context.seal._lasting.counter = 0
     if is_outbid:
         restored.local_member.raise_epoch(restored.context.me.epoch, mesh.now)
     mesh.run_for(15.0)

@@ -26,6 +26,8 @@ FLOORS = {
     "after the window": (0.9, 0.85, 0.8, 0.15, 0.1, 0.75, 0.05),
 }
 SEEDS = (0, 2, 3)
+# Without steps, nine in ten marked answers of those seeds are from the first one.
+MORE_SEEDS = (4, 5)
 SAMPLES = 720
 """For each seed, phase and group."""
 
@@ -104,12 +106,15 @@ def count_noticed(histories):
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("campaign", "phases"),
-    [([], ["without steps"]), (["--steps"], ["in the window", "after the window"])],
+    ("campaign", "seeds", "phases"),
+    [
+        ([], SEEDS + MORE_SEEDS, ["without steps"]),
+        (["--steps"], SEEDS, ["in the window", "after the window"]),
+    ],
 )
-def test_the_checker_notices_wrong_answers(campaign, phases):
+def test_the_checker_notices_wrong_answers(campaign, seeds, phases):
     options = read_options(["--seeds", "0", "1", *campaign])
-    results = [run(make_plan(seed, options)) for seed in SEEDS]
+    results = [run(make_plan(seed, options)) for seed in seeds]
     assert not any(result.breaches for result in results)
     counts = count_noticed(result.history for result in results)
     for phase in phases:

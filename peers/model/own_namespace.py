@@ -1,8 +1,8 @@
 """Calls by name stay in the program's namespace: its helper's, or else `GOSSAMER_NAMESPACE`.
 
 Nothing falls back to the default namespace. Clients ask their handle at each call, since a module
-may make them before its helper. A handle reads the variable once: that takes half as long as a
-whole choice.
+may make them before its helper. A handle reads the variable only once, since a read at each call
+would slow a choice by half.
 
 Lookups, watches and registrations do not follow it. The default namespace's full names have no
 slash, so `deregister(instance.service, instance.id)` would hit another service.

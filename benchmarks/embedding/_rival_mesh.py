@@ -77,7 +77,7 @@ class Member:
             subject, state, at = line.split()
             self.reports[subject].append((state, float(at)))
 
-    def lists(self, other: "Member") -> bool:
+    def lists(self, other: Member) -> bool:
         """Return whether it now sees a member as healthy."""
         states = self.reports[other.name]
         return other is self or (bool(states) and states[-1][0].isdigit())
@@ -209,9 +209,7 @@ class Mesh:
         """The fault of a host that loses its power or its cable."""
         self._lab.cut([victim.host], [member.host for member in self.members])
 
-    def fail(
-        self, fault: Callable[["Mesh", Member], None], timeout: float
-    ) -> tuple[Delays, Delays]:
+    def fail(self, fault: Callable[[Mesh, Member], None], timeout: float) -> tuple[Delays, Delays]:
         """Let a member fail; return the delays until the others avoid it, and remove it."""
         victim = self.members.pop(1)
         began = self._failed_at[victim.name] = time.time()

@@ -52,7 +52,7 @@ with gossamer.run_in_thread(config) as peer:
 """
 
 
-def start(stack: ExitStack, command: Sequence[str], **more: Any) -> "subprocess.Popen[bytes]":
+def start(stack: ExitStack, command: Sequence[str], **more: Any) -> subprocess.Popen[bytes]:
     """Start a process that ends with the stack."""
     process = stack.enter_context(subprocess.Popen(command, **more))
     stack.callback(process.kill)
@@ -111,7 +111,7 @@ class Peers:
                 b"GET /v1/broadcasts/flush HTTP/1.1\r\nHost: localhost\r\n\r\n"
             )
 
-    def _connect(self, member: int) -> "closing[HTTPConnection]":
+    def _connect(self, member: int) -> closing[HTTPConnection]:
         connection = HTTPConnection(self._addresses[member], timeout=PATIENCE)
         connection.connect()
         return closing(connection)

@@ -128,7 +128,7 @@ class Asked(NamedTuple):
     body: str = ""
 
     @classmethod
-    def of_etcd(cls, path: str, document: Mapping[str, object]) -> "Asked":
+    def of_etcd(cls, path: str, document: Mapping[str, object]) -> Asked:
         """Return a request to etcd's JSON gateway."""
         return cls("POST", path, json.dumps(document))
 

@@ -7,18 +7,17 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+
+lazy from real.processes import RunningPeer
 
 from benchmarks.support.checkouts import Side
-
-if TYPE_CHECKING:
-    from real.processes import RunningPeer
 
 PROGRAM = "from gossamer.cli import main; main()"
 
 
 @contextmanager
-def running(side: Side, *flags: str, program: str = PROGRAM) -> Iterator["RunningPeer"]:
+def running(side: Side, *flags: str, program: str = PROGRAM) -> Iterator[RunningPeer]:
     """Run a peer of a checkout as users do."""
     # Not at the top: measured processes import this module too.
     from real.processes import RunningPeer

@@ -6,7 +6,7 @@ authorities at each handshake. Users install them for outgoing connections, whic
 """
 
 import ssl
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING  # noqa: TID251
 
 if TYPE_CHECKING:
     _Original = ssl.SSLContext

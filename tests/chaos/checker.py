@@ -102,10 +102,10 @@ class _Write:
     is_safe: bool = True
     address: str | None = None
 
-    def is_before(self, other: "_Write") -> bool:
+    def is_before(self, other: _Write) -> bool:
         return self.end + (SKEW if self._is_at_other_peer(other) else 0) < other.start
 
-    def _is_at_other_peer(self, other: "_Write") -> bool:
+    def _is_at_other_peer(self, other: _Write) -> bool:
         return self.life != other.life and None not in (self.life, other.life)
 
 

@@ -67,7 +67,7 @@ class Host:
     peer: Peer
     """The latest life."""
 
-    def __init__(self, site: "Site", number: int) -> None:
+    def __init__(self, site: Site, number: int) -> None:
         self._site = site
         self._letter = self.name = "abcdefg"[number]
         self._lives = self._disks = 0
@@ -98,7 +98,7 @@ class Host:
         """The exit code of a peer that has ended by itself."""
         return None if self._process is None else self._process.poll()
 
-    def start(self, seeds: Sequence["Host"] = ()) -> None:
+    def start(self, seeds: Sequence[Host] = ()) -> None:
         """Start a peer with the data that the disk has; by default all hosts are its seeds."""
         site, history = self._site, self._site.history
         self._lives += 1
@@ -175,7 +175,7 @@ class Host:
         """Give back what `fill_disk` took."""
         (self.mount / "filler").unlink()
 
-    def drop(self, senders: Iterable["Host"], protocol: str, percent: int) -> None:
+    def drop(self, senders: Iterable[Host], protocol: str, percent: int) -> None:
         """Drop a share of the packets from some hosts, and no others; `protocol` may be empty."""
         match = f"meta l4proto {protocol}" if protocol else ""
         if percent < 100:

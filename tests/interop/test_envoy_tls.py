@@ -55,7 +55,7 @@ class Greeter(StreamRequestHandler):
 class Sidecar:
     """A running sidecar, and the lines that its program has got."""
 
-    def __init__(self, mesh: "Mesh", service: str, *flags: str, speaks=Http) -> None:
+    def __init__(self, mesh: Mesh, service: str, *flags: str, speaks=Http) -> None:
         server = mesh.stack.enter_context(ThreadingTCPServer(("127.0.0.1", 0), speaks))
         server.daemon_threads, server.got = True, []
         threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()

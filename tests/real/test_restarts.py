@@ -39,7 +39,7 @@ class Place:
         assert self._peer is not None, "begin has not been called"
         return self._peer
 
-    def begin(self, seed: "Place | None" = None) -> None:
+    def begin(self, seed: Place | None = None) -> None:
         """Start a peer at its earlier address, without waiting until it serves."""
         self.end()
         joins = [] if seed is None else ["--join", seed._gossip]

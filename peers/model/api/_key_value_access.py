@@ -1,7 +1,7 @@
 """The protocols through which interfaces read and change keys and values."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple, Protocol, Self, Unpack
+from typing import NamedTuple, Protocol, Self, Unpack
 
 from gossamer.peers.model import (
     KeyValue,
@@ -10,9 +10,6 @@ from gossamer.peers.model import (
 
 from ._expected import CAS_WITHIN, Expected
 from ._keyword_arguments import CasFields, PutAllFields, PutFields
-
-if TYPE_CHECKING:
-    pass
 
 
 class ChangedKeys(Protocol):

@@ -47,7 +47,7 @@ class Probed(Bench):
         self.run(after)
         self.hear("near", Ack(ping.sequence, self.core.root, coordinates=item))
 
-    def settle(self) -> "Probed":
+    def settle(self) -> Probed:
         for _ in range(8):
             self.answer(told(place()))
         return self

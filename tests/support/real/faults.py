@@ -20,7 +20,7 @@ class Addressed(Protocol):
 class Fault:
     """A rule that blocks packets, until `end` or the end of a `with` block."""
 
-    firewall: "Firewall"
+    firewall: Firewall
     source: Addressed | None
     target: Addressed | None
     transport: Transport | None

@@ -31,7 +31,7 @@ def ask(channel: grpc.Channel, name: str, message: bytes = b"", **more) -> bytes
     return channel.unary_unary(name, plain, plain)(message, timeout=10, **more)
 
 
-def converse(channel: grpc.Channel, name: str, sent: "queue.Queue[bytes | None]"):
+def converse(channel: grpc.Channel, name: str, sent: queue.Queue[bytes | None]):
     return channel.stream_stream(name, plain, plain)(iter(sent.get, None))
 
 

@@ -51,7 +51,7 @@ _numbers = itertools.count()
 class Host:
     """One host of a laboratory, with its interfaces, its `/etc` files and its peers."""
 
-    def __init__(self, lab: "NetworkLab", name: str, hostname: str) -> None:
+    def __init__(self, lab: NetworkLab, name: str, hostname: str) -> None:
         self.name = name
         self.hostname = hostname
         self.namespace = lab.start_namespace(name)

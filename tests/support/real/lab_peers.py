@@ -7,16 +7,14 @@ import sys
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from real import shifted_clock
 from real.command_line import Outcome, gossamer
 from real.namespaces import inside
 from real.processes import GOSSAMER, RunningPeer, eventually
 from real.shifted_clock import Clock
-
-if TYPE_CHECKING:
-    from real.lab import Host
+lazy from real.lab import Host
 
 # How many last lines of each log are shown with a failing test.
 _SHOWN = 30
@@ -29,7 +27,7 @@ class LabPeer(RunningPeer):
 
     def __init__(
         self,
-        host: "Host",
+        host: Host,
         name: str,
         *flags: str,
         clock: float | None,

@@ -19,7 +19,7 @@ class Client:
         self._lab = lab
         self.wire: Wire = lab.connect(address=address)
 
-    def another(self, address: str = "") -> "Client":
+    def another(self, address: str = "") -> Client:
         """Return a client with a connection of its own, which comes from `address`."""
         return Client(self._lab, address)
 

@@ -21,7 +21,7 @@ class Client:
         self._lab = lab
         self._address = address
 
-    def reconnected(self) -> "Client":
+    def reconnected(self) -> Client:
         """Return a client with a new connection; the peer closes idle ones."""
         return Client(self._lab, self._address)
 

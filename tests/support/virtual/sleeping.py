@@ -27,7 +27,7 @@ class _Behind:
         return float(self._inner.now - self._seconds)
 
     @property
-    def clock(self) -> "_Behind":
+    def clock(self) -> _Behind:
         return _Behind(self._inner.clock, self._seconds)
 
     def call_at(self, time: float, action: Callable[[Any], None], argument: object) -> None:

@@ -24,7 +24,7 @@ class Host(SocketNetwork):
         found = (each.partition("=") for each in interfaces)
         self.interfaces = [*LO, *(HostAddress(name, host) for name, _, host in found)]
 
-    def road(self, target: str, source: str) -> "Host":
+    def road(self, target: str, source: str) -> Host:
         self.roads[target] = source
         return self
 

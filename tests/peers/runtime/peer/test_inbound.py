@@ -1,7 +1,5 @@
 """Places for incoming streams: silent ones leave room for members and for active hosts."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from types import SimpleNamespace

@@ -1,6 +1,6 @@
 """The helpers accept an application whose annotations cannot be evaluated."""
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING  # noqa: TID251
 
 import pytest
 

@@ -125,10 +125,10 @@ class RegistryConfig:
     """How long enough of them must be back before the rest are dropped."""
 
     durable: bool = False
-    """Acknowledge a change of any kind only when the disk has synced it."""
+    """Respond to a change of any kind only when the disk has synced it."""
 
     replicas: int = 0
-    """Peers outside this web server that must have any change before it is acknowledged."""
+    """Peers outside this web server that must have any change before its response."""
 
     def __post_init__(self) -> None:
         for field in fields(self):

@@ -24,15 +24,16 @@ A line can describe itself to the limits in its `extra`:
 
 import logging
 import re
+import sys
 import time
 import traceback
 from collections.abc import Callable, Hashable, Mapping
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from math import inf
 from typing import Any
 
-import trio
+lazy import trio
 
 from gossamer.gossip import BoundedMap, compose, move_parts, slotted
 
@@ -141,7 +142,9 @@ class LineLimits:
         return left_out
 
 
-_limits = trio.lowlevel.RunVar[LineLimits]("gossamer_log_limits")
+@cache
+def _limits() -> trio.lowlevel.RunVar[LineLimits]:
+    return trio.lowlevel.RunVar("gossamer_log_limits")
 
 
 async def keep_log() -> None:
@@ -152,16 +155,18 @@ async def keep_log() -> None:
             _present().tick(trio.current_time())
     finally:
         _present().finish()
-        _limits.set(LineLimits(_write))
+        _limits().set(LineLimits(_write))
 
 
 def _present() -> LineLimits:
     """Return the limits of this trio run; raises `RuntimeError` outside of a run."""
+    if "trio" not in sys.modules:  # an attached program logs without it
+        raise RuntimeError("no trio run")
     try:
-        return _limits.get()
+        return _limits().get()
     except LookupError:
-        _limits.set(LineLimits(_write))
-        return _limits.get()
+        _limits().set(LineLimits(_write))
+        return _limits().get()
 
 
 def limit_lines(record: logging.LogRecord) -> bool:

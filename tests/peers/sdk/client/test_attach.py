@@ -708,15 +708,38 @@ def test_wrong_arguments_are_named(wrong, nobody):
     assert refused.value.field in wrong
 
 
+_HELPERS = {
+    "flask": "import flask; helper.register(flask.Flask('a'), peer, 'a', port=1)",
+    "django": (
+        "from django.conf import settings; settings.configure();"
+        "from django.core.wsgi import get_wsgi_application as get;"
+        "helper.register(get(), peer, 'a', port=1)"
+    ),
+    "asgi": (
+        "import asyncio, fastapi; app = fastapi.FastAPI();"
+        "context = helper.lifespan(peer, 'a', port=1)(app);"
+        "asyncio.new_event_loop().run_until_complete(context.__aenter__())"
+    ),
+}
+
+
 @pytest.mark.processes
-def test_it_loads_neither_trio_nor_httpx_nor_the_peer(peer):
+@pytest.mark.parametrize(
+    "helper", [None, *(pytest.param(name, marks=pytest.mark.extras) for name in _HELPERS)]
+)
+def test_it_loads_neither_trio_nor_httpx_nor_the_peer(peer, helper):
     peer.register("orders", port=1)
+    unwanted = {"trio", "httpx", "gossamer.gossip._core", "gossamer.gossip.replication"}
     code = (
-        "import sys; from gossamer.client import attach;"
+        "import logging, sys; from gossamer.client import attach;"
         f"peer = attach({http(peer)!r}, first_wait=20); peer.choose('orders');"
         "peer.register('a', port=1, check=lambda: True);"
-        "print({'trio', 'httpx', 'ssl', 'gossamer.gossip._core'} & set(sys.modules))"
     )
+    if helper is None:
+        unwanted.add("ssl")  # web frameworks load it themselves
+    else:
+        code += f"import gossamer.contrib.{helper} as helper; {_HELPERS[helper]};"
+    code += f"logging.getLogger('gossamer').error('a line'); print({unwanted} & set(sys.modules))"
     assert subprocess.check_output([sys.executable, "-c", code], text=True) == "set()\n"
 
 

@@ -15,6 +15,7 @@ from gossamer.peers.model.failing import (
     all_are_failing,
 )
 
+from ._needs import Needs
 from ._tcp_call import Result, Server
 from ._truth import Provider
 from ._world import World
@@ -37,6 +38,15 @@ class Applications:
         self._world = world
         # By id.
         self._helpers: dict[str, _Helper] = {}
+        self.needs = Needs(world, self._responds)
+
+    def works(self, provider: Provider) -> bool:
+        """Return whether an instance would respond now, and without an error."""
+        return self._responds(provider) and not self.needs.lack(provider)
+
+    def _responds(self, provider: Provider) -> bool:
+        is_erring = self._world.truth.erring[provider.subject]
+        return not is_erring and self.state_of(provider) is Server.RESPONDS
 
     def state_of(self, provider: Provider) -> Server:
         """Return what an instance does with a request now; it may have restarted meanwhile."""
@@ -58,7 +68,7 @@ class Applications:
         """Count an attempt from a place at the instance's helper; return whether it succeeded."""
         if result is not Result.RESPONSE:
             return False
-        succeeded = not self._world.truth.erring[provider.subject]
+        succeeded = not (self._world.truth.erring[provider.subject] or self.needs.lack(provider))
         if provider.helper:
             self._add((provider, Outcome(str(caller), "succeeded" if succeeded else "failed")))
         return succeeded

@@ -23,6 +23,8 @@ def assumptions(scenario: Scenario, layout: Layout) -> list[str]:
         lines.append(f"callers use attach() and the httpx transport{settings}")
     elif scenario.workload.lookups:
         lines.append("callers use an embedded peer and the httpx transport with zone=")
+    if any(item.needs for item in scenario.services):
+        lines.append("calls for needs send no packets: their loss, delay and retries do not count")
     leased = [item.name for item in scenario.services if item.lease and item.fallback is None]
     if names := list(dict.fromkeys(leased)):
         lines.append(f"heartbeats of {listed(names)} fail over to any peer; set fallback")

@@ -1,7 +1,7 @@
 """Compare meshes of real processes with the predictions of the simulator.
 
     python -m benchmarks reality            # 32 and 64 peers: about twenty minutes, as root
-    python -m benchmarks reality --peers 32 --trials 3
+    python -m benchmarks reality --peers 32 --trials 3 --without-calls
 
 The peers share this machine. As root, half of them run on each of two hosts (network namespaces of
 Linux), so that the hosts can be cut off from each other; otherwise there is one host, and no cut.
@@ -234,6 +234,7 @@ def main() -> None:
     parser.add_argument("--trials", type=int, default=1)
     parser.add_argument("--registrations", type=int, default=30, help="in each trial")
     parser.add_argument("--kills", type=int, default=12, help="in each trial")
+    parser.add_argument("--without-calls", action="store_true", help="only the first table")
     given = parser.parse_args()
 
     clean_up_at_sigterm()
@@ -253,7 +254,7 @@ def main() -> None:
                 log(f"trial {trial + 1} of {given.trials}: {peers} simulated peers")
                 predict(peers, costs, pool, simulated)
     sys.stdout.write(table(found))
-    if unavailable() is None:
+    if unavailable() is None and not given.without_calls:
         sys.stdout.write(f"\n{compare_calls()}\n{compare_faults()}\n")
         compare_loss()
 

@@ -53,10 +53,12 @@ class Memory(NamedTuple):
     resident: float
     private: float
     """The part that it shares with no other process."""
+    anonymous: float
+    """The part that no file backs; a shared page is divided among its processes."""
 
 
 def memory(pid: int) -> Memory:
     """Return the memory of a process."""
     lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()[1:]
     sizes = {line.split(":")[0]: int(line.split()[1]) / 1024 for line in lines}
-    return Memory(sizes["Rss"], sizes["Private_Clean"] + sizes["Private_Dirty"])
+    return Memory(sizes["Rss"], sizes["Private_Clean"] + sizes["Private_Dirty"], sizes["Pss_Anon"])

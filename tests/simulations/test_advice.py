@@ -16,6 +16,7 @@ from gossamer.simulations.scenario import (
     ServiceCaller,
     WorkloadSettings,
     Zone,
+    from_document,
 )
 
 CUT = Event(at=2, lasts=15, action=CutAction(groups=(("dublin",), ("frankfurt",))))
@@ -153,3 +154,44 @@ def test_a_verdict_follows_from_the_number_of_failed_calls() -> None:
         "This helped only in part: d (60 calls failed, not 100)",
         "This did not help: b; c",
     ]
+
+
+def advice_with_needs(*services, event=None):
+    document = {
+        "peers": 4,
+        "duration": 14,
+        "zone": [{"name": "a"}, {"name": "b"}],
+        "workload": {"instances": 0, "lookups": 0},
+        "service": list(services),
+        "caller": [{"service": "api", "peers": "a", "lookups": 3, "prefer_zone": True}],
+        "event": [event or {"at": 2, "crash": "b", "host": True}],
+    }
+    scenario = from_document(document, "test")
+    return advise(scenario, simulate(scenario)).advice
+
+
+@pytest.mark.parametrize(
+    ("auth", "roots"),
+    [
+        ({"needs": ["db"]}, "db"),
+        ({"needs": ["db", "queue"]}, "db and queue"),
+        ({"needs": ["db"], "peers": "b"}, "auth and db"),
+    ],
+)
+def test_instances_are_proposed_for_the_roots_also_for_one_behind_another(auth, roots):
+    found, *_ = advice_with_needs(
+        {"name": "api", "needs": ["auth"]},
+        {"name": "auth", **auth},
+        {"name": "db", "peers": "b"},
+        {"name": "queue", "peers": "b"},
+    )
+    assert (found.change, found.helps) == (f"one more instance of {roots} on p0 in a", True)
+
+
+def test_a_lease_is_proposed_for_a_root_that_ended_with_its_peer():
+    advice = advice_with_needs(
+        {"name": "api", "needs": ["db"], "peers": "a"},
+        {"name": "db", "peers": "p3"},
+        event={"at": 2, "crash": "p3"},
+    )
+    assert "a lease of 20 s for db, outside the peers' processes" in [x.change for x in advice]

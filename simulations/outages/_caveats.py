@@ -65,4 +65,7 @@ def blind_spots(planner: TrialPlanner, singles: Sequence[Trial]) -> Iterator[str
     yield f"packet loss other than {percent(GRAY_LOSS)}; pauses; applications that fail or hang"
     unmarked = "" if layout.seeds else " (the file marks none)"
     yield f"joins and restarts while the seeds are lost{unmarked}; the recovery after a fault"
-    yield "the capacity of the remaining instances; dependencies between services; compare-and-set"
+    if planner.needs:
+        yield "loss, delay and retries in calls for needs, which send no packets"
+    yield "dependencies between services that the file does not give as needs"
+    yield "the capacity of the remaining instances; compare-and-set"

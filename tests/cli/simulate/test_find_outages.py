@@ -9,7 +9,9 @@ from real.command_line import gossamer
 from real.needed import outside_ci
 
 from gossamer.simulations.outages import OutageSearch
-from gossamer.simulations.scenario import Layout, load_scenario
+from gossamer.simulations.outages._faults import single_faults
+from gossamer.simulations.outages._trials import TrialPlanner
+from gossamer.simulations.scenario import Layout, load_scenario, toml_lines
 from gossamer.simulations.sweep import Failed, Finished
 from gossamer.simulations.sweep._run import attempt, outcome
 
@@ -253,3 +255,55 @@ def test_the_worst_share_of_failed_calls_is_shown_and_can_be_limited():
     limited = OutageSearch("mine.toml", 15, Path("out"), failing, max_failed=0.02).run()
     assert summaries(limited)[0].startswith("db is degraded for all callers")
     assert gossamer("simulate", "out/finding-1.toml", "--no-advise").code == 1
+
+
+CHAIN = """
+workload = { instances = 0 }
+member = [{ name = "one" }, { name = "two" }, { name = "three" }]
+service = [
+  { name = "search", peers = "one" },
+  { name = "ads", peers = "one" },
+  { name = "api", needs = ["auth"] },
+  { name = "auth", needs = ["kafka", "api"] },
+  { name = "kafka", peers = "three" },
+  { name = "batch", needs = ["kafka"] },
+]
+caller = [{ service = "search" }, { service = "ads" }, { service = "api" }]
+"""
+
+
+@pytest.mark.long
+def test_a_root_cause_without_callers_is_ranked_by_all_that_falls_with_it():
+    report = search(CHAIN)
+
+    assert summaries(report) == [
+        "kafka is down for all callers if three dies; auth, batch and api fall with it",
+        "search and ads are down for all callers if one dies",
+    ]
+    causes = {k: v["cause"] for k, v in report.as_json()["findings"][0]["services"].items()}
+    assert causes == {
+        "kafka": "its only instance is at three, on a host without power",
+        "api": "it needs auth, which needs kafka",
+    }
+    assert "calls of batch: no [[caller]]" in report.not_tried
+    assert any("loss, delay and retries" in line for line in report.not_tried)
+    repeated = gossamer("simulate", "out/finding-1.toml", "--no-advise")
+    assert "\nFAILED: kafka is down: " in repeated.out
+
+
+def test_a_trial_calls_all_that_need_what_its_fault_touches_and_outlasts_their_leases():
+    names = [f"s{number}" for number in range(12)]
+    services = [{"name": name, "peers": "p0", "needs": ["auth"]} for name in names]
+    services += [
+        {"name": "auth", "peers": "p0", "needs": ["db"]},
+        {"name": "db", "peers": "p1", "external": True, "lease": 100},
+    ]
+    document = {"peers": 3, "service": services, "caller": [{"service": name} for name in names]}
+    Path("mine.toml").write_text("\n".join(toml_lines(document)))
+    planner = TrialPlanner("mine.toml", 15)
+    faults = {fault.text: fault for fault in single_faults(planner.mesh, planner.layout)}
+
+    trial = planner.plan((faults["p1 dies"],))
+
+    assert list(trial.callers) == names
+    assert trial.document["duration"] > 100 + 15

@@ -16,8 +16,8 @@ from gossamer.cli.common.failures import UserError
 from gossamer.cli.simulate._mesh_facts import Kind, Mesh, Peer, Region, RoundTrip, Service
 from gossamer.cli.simulate._scenario_writer import mesh_file
 from gossamer.peers.inputs import routes
-from gossamer.peers.model import Traffic
-from gossamer.simulations.scenario import Layout, Scenario, load_scenario, peer_zones
+from gossamer.peers.model import Traffic, split_name
+from gossamer.simulations.scenario import Layout, Scenario, load_scenario, needs_of, peer_zones
 from gossamer.testing import make_instance
 
 MINUTE = ("--set", "duration=12", "--set", "lost_at=2", "--set", "lost_for=2")
@@ -429,3 +429,84 @@ def test_a_mesh_that_does_not_fit_is_explained(
     ended = gossamer("simulate", scenario, "--mesh", file)
     assert ended.code == 2
     assert said in ended.err
+
+
+@pytest.mark.long
+@pytest.mark.processes
+def test_the_zone_at_the_end_of_a_chain_is_found_from_the_tags_of_a_running_mesh(tmp_path):
+    zones = {"a1": "a", "b1": "b", "c1": "c", "c2": "c"}
+    with ExitStack() as stack:
+        seeds = []
+        for name, zone in zones.items():
+            config = PeerConfig(
+                name=name, zone=zone, bind="127.0.0.1:0", http="127.0.0.1:0", join=seeds
+            )
+            peer = stack.enter_context(run_in_thread(config))
+            seeds = seeds or [f"127.0.0.1:{peer.address[1]}"]
+            peer.register("api", id=name, port=1, tags=["calls-auth", "calls-ghost"])
+            peer.register("auth", id=name, port=2, tags=["calls-kafka"])
+            if zone == "c":
+                peer.register("kafka", id=name, port=3)
+        for service, count in (("api", 4), ("auth", 4), ("kafka", 2)):
+            assert peer.wait_for(service, count=count, timeout=30)
+        written = gossamer("simulate", "from-mesh", http="{}:{}".format(*peer.http_address))
+    assert "1 of 3 services has no tag calls-NAME" in written.err
+    assert "name no service of this file (api calls 'ghost')" in written.err
+    (tmp_path / "mine.toml").write_text(written.out)
+
+    found = gossamer(
+        *("simulate", "find-outages", str(tmp_path / "mine.toml")),
+        *("--out", str(tmp_path / "out"), "--workers", "1"),
+    )
+
+    assert found.code == 1
+    assert [line for line in found.out.splitlines() if line[:1].isdigit()] == [
+        "1. kafka is down for all callers if zone c dies; auth and api fall with it"
+    ]
+    assert "api: it needs auth, which needs kafka" in found.out
+
+
+def test_a_tag_names_a_service_in_the_namespace_of_its_caller(described):
+    def service(*tags):
+        return {"instances": [make_instance(tags=[tag]).to_json() | {"owner": "a"} for tag in tags]}
+
+    services = {
+        "db": service("v1"),
+        "$cache": service("v1"),
+        "staging/db": service("calls-db"),
+        "shop": service("calls-db", "calls-staging/db", "calls-$cache", "calls-", "calls-sick"),
+        "staging/api": service("calls-db", "calls-shop", "calls-" + "x" * 1000),
+        "sick": {"instances": []},
+    }
+    responses = {"/v1/services": {"services": [{"name": name} for name in services]}}
+    for name, response in services.items():
+        namespace, short = split_name(name)
+        responses[routes.lookup(short, namespace=namespace or None, all=True).target] = response
+
+    scenario = described([], responses)
+
+    assert needs_of(scenario.services) == {
+        "shop": ("my-$cache", "db", "staging.db"),
+        "staging.api": ("staging.db",),
+        "staging.db": ("staging.db",),
+    }
+    for unknown in ("shop calls ''", "shop calls 'sick'", "staging/api calls 'staging/shop'"):
+        assert unknown in scenario.left_out
+
+
+def test_another_region_gets_what_its_services_need_but_may_not_export(tmp_path):
+    rule = Traffic(failover=("nearest",))
+    scenario = scenario_of(
+        tmp_path,
+        peers=[Peer("a", "")],
+        regions=[Region("eu", 1), Region("us", 2)],
+        services=[
+            Service("api", at(a=1), rule, {"us": 2}, needs=["auth", "search"]),
+            Service("auth", at(a=1), needs=["db"]),
+            Service("db", at(a=1)),
+            Service("search", at(a=1), rule),
+            Service("batch", at(a=1), needs=["db"]),
+        ],
+    )
+    remote = {each.name: each.instances for each in scenario.services if each.peers == ("us",)}
+    assert remote == {"api": 2, "auth": 1, "db": 1}

@@ -19,6 +19,10 @@ DELEGATED = WITH_ID | {"drain", "register_or_replace", "begin_maintenance", "end
 class Delegate(Protocol):
     """Handles the calls that concern one server."""
 
+    @property
+    def is_listed(self) -> bool:
+        """Whether callers in the mesh find the server."""
+
     def call(
         self, operation: str, proceed: Callable[..., Any], /, *args: Any, **kwargs: Any
     ) -> Any:
@@ -30,6 +34,11 @@ class Delegation:
 
     def __init__(self) -> None:
         self.delegates: list[Delegate] = []
+
+    @property
+    def is_listed(self) -> bool:
+        """Whether the handle has helpers, and the server of each is listed."""
+        return {delegate.is_listed for delegate in tuple(self.delegates)} == {True}
 
     def route(self, operation: str, method: Callable[..., Any]) -> Callable[..., Any]:
         """Return what to call in place of a bound method."""

@@ -1,6 +1,7 @@
-"""The route that the Kubernetes guide gives to a `startupProbe`, as printed, under uvicorn."""
+"""The applications of the Kubernetes guide and their `startupProbe`, as printed, under uvicorn."""
 
 import os
+import signal
 import subprocess
 import sys
 from contextlib import contextmanager
@@ -19,21 +20,39 @@ pytestmark = [pytest.mark.processes, pytest.mark.extras]
 PAGE = manual_page("containers.md")
 DEPLOYMENT, POD_MONITOR = map(yaml.safe_load, code_blocks(PAGE, "yaml"))
 [CONTAINER] = DEPLOYMENT["spec"]["template"]["spec"]["containers"]
+PROBE = CONTAINER["startupProbe"]["httpGet"]
+EMBEDDED, ATTACHED = (named_files(PAGE)[name] for name in ("payments.py", "invoices.py"))
 LIMIT = 60.0
+
+SLOW_START = """
+import asyncio, contextlib, os
+
+@contextlib.asynccontextmanager
+async def load(app):
+    while not os.path.exists("loaded"):
+        await asyncio.sleep(0.05)
+    yield
+"""
+SIGN_OF_LIFE = """
+import pathlib, threading, time
+
+def watch():
+    while not (hasattr(app.state, "peer") and app.state.peer.lookup("payments")):
+        time.sleep(0.05)
+    pathlib.Path("up").touch()
+
+threading.Thread(target=watch, daemon=True).start()
+"""
 
 
 @contextmanager
-def pod(directory, *, is_attached=False, **variables):
-    """Run the application, and yield a function that returns the status of the probe."""
-    source = named_files(PAGE)["payments.py"]
-    if is_attached:
-        source = source.replace("PeerConfig.from_env()", "AttachedPeer.from_env()")
-        source = f"from gossamer.client import AttachedPeer\n{source}"
-    port = free_port()
+def pod(directory, source, *, route=None, workers=1, **variables):
+    """Run an application, and yield a function that returns the status of the probe."""
+    port, probes = free_port(), free_address()
     (directory / "payments.py").write_text(source.replace("8000", str(port)))
-    own = {"POD_IP": "127.0.0.1", "GOSSAMER_BIND": free_address(), "UVICORN_PORT": str(port)}
+    own = {"GOSSAMER_BIND": "127.0.0.1:0", "GOSSAMER_PROBES": probes, "UVICORN_PORT": str(port)}
     command = [word.replace("0.0.0.0", "127.0.0.1") for word in CONTAINER["command"]]
-    url = f"http://127.0.0.1:{port}{CONTAINER['startupProbe']['httpGet']['path']}"
+    url = f"http://127.0.0.1:{port}{route}" if route else f"http://{probes}{PROBE['path']}"
 
     def probe():
         try:
@@ -41,38 +60,64 @@ def pod(directory, *, is_attached=False, **variables):
         except httpx.ConnectError:
             return None
 
-    environment = os.environ | own | variables
-    with subprocess.Popen([sys.executable, "-m", *command], cwd=directory, env=environment) as app:
+    command = [sys.executable, "-m", *command, f"--workers={workers}"]
+    how = {"cwd": directory, "env": os.environ | own | variables, "start_new_session": True}
+    with subprocess.Popen(command, **how) as app:
         try:
             yield probe
         finally:
-            app.kill()
+            os.killpg(app.pid, signal.SIGKILL)
 
 
-def test_an_embedded_peer_starts_only_with_the_right_key(tmp_path):
-    right, wrong = str(tmp_path / "right.key"), str(tmp_path / "wrong.key")
-    for key in (right, wrong):
-        gossamer("keygen", key)
+@pytest.fixture
+def seed(tmp_path, monkeypatch):
+    for name in ("right.key", "wrong.key"):
+        gossamer("keygen", str(tmp_path / name))
     with peers_in(tmp_path) as peers:
-        seed = peers.start("seed", "--key-file", right)
-        with pod(tmp_path, GOSSAMER_JOIN=seed.gossip, GOSSAMER_KEY_FILE=right) as probe:
-            eventually(lambda: probe() == 200, LIMIT)
-            eventually(lambda: seed.lookup("payments"), LIMIT)
-        # After the wait, it founds a mesh of its own, and lists itself there.
-        refused = {"GOSSAMER_KEY_FILE": wrong, "GOSSAMER_BOOTSTRAP_WAIT": "1"}
-        with pod(tmp_path, GOSSAMER_JOIN=seed.gossip, **refused) as probe:
-            eventually(probe, LIMIT)
-            throughout(lambda: probe() == 503, 3)
+        seed = peers.start("seed", "--key-file", str(tmp_path / "right.key"))
+        monkeypatch.setenv("GOSSAMER_JOIN", seed.gossip)
+        monkeypatch.setenv("GOSSAMER_KEY_FILE", "right.key")
+        yield seed
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+def test_the_probe_passes_once_the_server_is_listed_and_keeps_passing(tmp_path, seed, workers):
+    source = EMBEDDED.replace("port=8000", "port=8000, inner=load")
+    with pod(tmp_path, SLOW_START + source, workers=workers) as probe:
+        eventually(lambda: len(seed.members()) > 1, LIMIT)
+        eventually(probe, LIMIT)
+        throughout(lambda: probe() == 503, 1)
+        (tmp_path / "loaded").touch()
+        eventually(lambda: probe() == 200, LIMIT)
+        eventually(lambda: seed.lookup("payments"), LIMIT)
+        gossamer("drain", "payments", *seed.lookup("payments"), http=seed.http)
+        eventually(lambda: not seed.lookup("payments"), LIMIT)
+        throughout(lambda: probe() == 200, 1)
+
+
+# Without the guide's long wait, the peer founds a mesh of its own, and lists the server there.
+@pytest.mark.parametrize("workers", [1, 2])
+def test_the_probe_fails_with_a_wrong_key(tmp_path, seed, workers):
+    refused = {"GOSSAMER_KEY_FILE": "wrong.key", "GOSSAMER_BOOTSTRAP_WAIT": "1"}
+    with pod(tmp_path, EMBEDDED + SIGN_OF_LIFE, workers=workers, **refused) as probe:
+        eventually((tmp_path / "up").exists, LIMIT)
+        throughout(lambda: probe() == 503, 2)
+    assert not seed.lookup("payments")
 
 
 def test_an_attached_program_starts_once_its_peer_runs(tmp_path):
     address = free_address()
-    with pod(tmp_path, is_attached=True, GOSSAMER_HTTP=address) as probe:
+    with pod(tmp_path, ATTACHED, route="/listed", GOSSAMER_HTTP=address) as probe:
         eventually(lambda: probe() == 503, LIMIT)
         with peers_in(tmp_path) as peers:
             peer = peers.start("node", http=address)
             eventually(lambda: probe() == 200, LIMIT)
-            assert peer.lookup("payments")
+            assert peer.lookup("invoices")
+        eventually(lambda: probe() == 503, LIMIT)
+
+
+def test_the_probe_has_the_port_that_the_peer_opens():
+    assert {"name": "GOSSAMER_PROBES", "value": f"0.0.0.0:{PROBE['port']}"} in CONTAINER["env"]
 
 
 def test_the_objects_fit_the_chart():

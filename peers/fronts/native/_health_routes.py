@@ -40,7 +40,10 @@ class ReadyJson(TypedDict):
 
 
 _SOURCES = Parameter(
-    "sources", "Whether to wait also until each source has registered its first list.", bool
+    "sources",
+    "Whether to wait also until each source has registered its first list, and each web helper's"
+    " server is listed in a mesh.",
+    bool,
 )
 _JOINED = Parameter(
     "joined", "Whether data from disk is not enough, and the peer must have joined.", bool
@@ -86,6 +89,10 @@ class HealthRoutes:
         if waits_for_sources and condition.awaited_sources:
             names = " and ".join(condition.awaited_sources)
             raise HttpError(503, f"the source {names} has not registered its first list yet")
+        if waits_for_sources and condition.awaits_helper:
+            why = join_reasons(condition.reasons) or "its instance is not UP"
+            doubt = show_reasons(condition.reasons)
+            raise HttpError(503, f"the server is not listed in a mesh yet: {why}", document=doubt)
         found: ReadyJson = {"status": "ready"}
         if condition.degraded:
             found = {**found, **show_reasons(condition.reasons)}

@@ -14,6 +14,8 @@ class WebServer(NamedTuple):
     """Another of its peers, through which to join even if the seeds are down."""
     is_stand_in: bool = False
     """Whether it lacks the server's disk for now; it then refuses writes that must be durable."""
+    expects_helper: bool = False
+    """Whether a helper is about to register the server at this peer."""
 
 
 NO_SERVER = WebServer(0)

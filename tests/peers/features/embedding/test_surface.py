@@ -30,8 +30,9 @@ OF_FRONTS = {
 }
 # Methods that only one form has, with the reason.
 BESIDES = {
-    ThreadedPeer: {"close"},  # ends the thread of a peer that has no block
-    AsyncioPeer: set[str](),
+    # `close` ends the thread of a peer that has no block; web helpers take only these forms.
+    ThreadedPeer: {"close", "is_listed"},
+    AsyncioPeer: {"is_listed"},
 }
 FORMS = [ThreadedPeer, AsyncioPeer]
 

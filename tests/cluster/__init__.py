@@ -1,11 +1,15 @@
-"""`python -m tests.cluster`: the image and the chart on a real kubelet, judged by a pod's calls.
+"""`python -m tests.cluster`: the image and the chart on real kubelets, judged by pods' calls.
 
 It needs root, and runs in namespaces and cgroups of its own, which it removes at the end.
 
-    __main__   the options, the namespaces and the cgroups
-    images     a base image from this Python, and the images of this version and the last one
-    node       etcd, the control plane, containerd, the kubelet, kube-proxy and CoreDNS
-    history    what the operator does, and which calls may fail meanwhile
-    caller     the pod that looks up and uses compare-and-set
-    shell      runs programs
+    __main__     the options, and the namespaces
+    isolation    the cgroups, and the mounts that protect the host
+    images       a base image from this Python, and the images of this version and the last one
+    cluster      etcd, the control plane and CoreDNS; nodes with containerd, kubelet and kube-proxy
+    story        what the two stories share
+    one_node     upgrades, changes and cold starts, and which calls may fail meanwhile
+    three_nodes  rollouts, and the removal and the loss of a node
+    programs     what the pods run
+    objects      makes and reads objects of Kubernetes
+    shell        runs programs
 """

@@ -1,4 +1,4 @@
-"""Builds the image, and runs the chart on a real kubelet while a pod calls it."""
+"""Builds the image, and runs the chart on real kubelets while pods call it."""
 
 import argparse
 import os
@@ -6,18 +6,30 @@ import shutil
 import signal
 import subprocess
 import sys
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from . import images
-from .history import STEPS, History
-from .node import CNI, GLOBAL_SETTINGS, Node, cgroup_mounts, isolate
-from .shell import ROOT, Failure, say
+from .cluster import CNI, Cluster
+from .isolation import GLOBAL_SETTINGS, cgroup_mounts, child_cgroups, isolate
+from .one_node import OneNode
+from .shell import ROOT, Failure, child_of, say
+from .three_nodes import ThreeNodes
 
+_STORIES = {"one-node": OneNode, "three-nodes": ThreeNodes}
 _PROGRAMS = [ROOT / "build/interop" / name / "bin" for name in ("helm", "kubelet")]
-_FROM_CONDA = ("helm", "etcd", "kube-apiserver", "kubelet", "kubectl", "coredns")
-_FROM_DEBIAN = ("containerd", "runc", "podman", "iptables", "ip", "unshare", str(CNI / "bridge"))
+_FROM_CONDA = ("helm", "etcd", "kube-apiserver", "kubelet", "kubectl", "coredns", "consul")
+_FROM_DEBIAN = (
+    "containerd",
+    "runc",
+    "podman",
+    "iptables",
+    "ip",
+    "unshare",
+    "nsenter",
+    str(CNI / "bridge"),
+)
 _NAMESPACES = ("--net", "--mount", "--pid", "--ipc", "--uts", "--cgroup")
 _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _LOGS = ROOT / "build/cluster"
@@ -25,32 +37,19 @@ _LOGS = ROOT / "build/cluster"
 
 def _parse_options():
     parser = argparse.ArgumentParser(prog="python -m tests.cluster", description=__doc__)
-    parser.add_argument("--steps", nargs="+", choices=STEPS, default=STEPS, help="default: all")
-    parser.add_argument("--images", type=Path, help="keep the images here, and use them again")
+    steps = "; ".join(f"of {name}: {', '.join(story.STEPS)}" for name, story in _STORIES.items())
+    parser.add_argument("story", nargs="?", choices=_STORIES, default="one-node")
+    parser.add_argument("--steps", nargs="+", metavar="STEP", help=f"default: all; {steps}")
+    parser.add_argument(
+        "--images", type=Path, help="keep the images here, and use them even after changes"
+    )
     parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)
-    return parser.parse_args()
-
-
-@contextmanager
-def _child_cgroups():
-    """Yield a new child of this process's cgroup in each hierarchy."""
-    children = []
-    try:
-        for mount in cgroup_mounts():
-            child = mount.present / f"gossamer-cluster-{os.getpid()}"
-            child.mkdir()
-            children.append(child)
-            for name in ("cpuset.cpus", "cpuset.mems") if mount.kind == "cgroup" else ():
-                if (child / name).exists():
-                    (child / name).write_text((mount.present / name).read_text())
-            if (child / "cpu.shares").exists():
-                # By default, a dozen programs would weigh as much as one process beside them.
-                (child / "cpu.shares").write_text(str(12 * 1024))
-        yield children
-    finally:
-        for child in children:
-            for directory, _, _ in os.walk(child, topdown=False):
-                Path(directory).rmdir()
+    options = parser.parse_args()
+    known = _STORIES[options.story].STEPS
+    options.steps = options.steps or known
+    if unknown := [step for step in options.steps if step not in known]:
+        parser.error(f"{options.story} has no step {unknown[0]}, only {', '.join(known)}")
+    return options
 
 
 def _run_outside(options):
@@ -61,7 +60,7 @@ def _run_outside(options):
     if missing := [name for name in (*_FROM_CONDA, *_FROM_DEBIAN) if not shutil.which(name)]:
         raise Failure(f"missing: {', '.join(missing)}; see 'A real kubelet' in tests/README.md")
     settings = {path: path.read_text() for path in GLOBAL_SETTINGS}
-    with TemporaryDirectory(prefix="cluster-") as scratch, _child_cgroups() as cgroups:
+    with TemporaryDirectory(prefix="cluster-") as scratch, child_cgroups() as cgroups:
         directory = (options.images or Path(scratch)).resolve()
         if not (directory / "wheels").exists():
             say("downloading wheels")
@@ -75,16 +74,14 @@ def _run_outside(options):
         inside = [sys.executable, "-m", __package__, f"--inside={scratch}", f"--images={directory}"]
         # The shell is process 1: it reaps orphans, and its end kills all other processes.
         unshare = ["unshare", *_NAMESPACES, "--fork", "--mount-proc", "sh", "-c", '"$@"; exit $?']
-        command = [*unshare, "sh", *inside, "--steps", *options.steps]
+        command = [*unshare, "sh", *inside, options.story, "--steps", *options.steps]
         # In a session of its own, so that `unshare` outlives a Ctrl-C, and waits for its processes.
         how = {"cwd": ROOT, "preexec_fn": enter_cgroups, "start_new_session": True}
         with subprocess.Popen(command, **how) as child:
             try:
                 code = child.wait()
             except KeyboardInterrupt:
-                children = Path(f"/proc/{child.pid}/task/{child.pid}/children")
-                for pid in children.read_text().split():
-                    os.kill(int(pid), signal.SIGKILL)
+                os.kill(child_of(child), signal.SIGKILL)
                 child.wait()
                 code = 130
     if changed := [str(path) for path, value in settings.items() if path.read_text() != value]:
@@ -100,10 +97,11 @@ def _run_inside(options):
         images.build(options.images, scratch)
     with ExitStack() as on_failure:
         on_failure.callback(_keep_logs, scratch)
-        say("starting the node")
-        node = Node(scratch)
-        node.start(options.images / images.ARCHIVE)
-        History(node, options.images / "old").run(options.steps)
+        say("starting the cluster")
+        story = _STORIES[options.story]
+        cluster = Cluster(scratch, story.NODES)
+        cluster.start(options.images / images.ARCHIVE)
+        story(cluster, options.images).run(options.steps)
         on_failure.pop_all()
     return 0
 
@@ -122,7 +120,7 @@ def _interrupt_once(*_):
 
 
 def main():
-    """Return 0 if the pod's calls were as promised."""
+    """Return 0 if the pods' calls were as promised."""
     options = _parse_options()
     for number in _STOP_SIGNALS:
         signal.signal(number, _interrupt_once)

@@ -26,7 +26,7 @@ FROM {REPOSITORY}:new
 USER 0
 RUN pip --python /opt/gossamer/bin/python install --no-cache-dir {" ".join(_SERVER)}
 WORKDIR /app
-COPY payments.py ./
+COPY *.py ./
 """
 _PIP = '#!/bin/sh\nexec python /opt/lib/pip/__pip-runner__.py "$@"\n'
 
@@ -51,7 +51,7 @@ def fetch(directory):
 
 
 def build(directory, scratch):
-    """Write an archive with the base, the tags `old` and `new`, and the guide's application."""
+    """Write an archive with the base, the tags `old` and `new`, and the guide's applications."""
     podman = (
         *("podman", f"--root={scratch}/podman", "--runroot=/run/podman"),
         *("--storage-driver=overlay", "--cgroup-manager=cgroupfs", "--events-backend=none"),
@@ -66,7 +66,8 @@ def build(directory, scratch):
     )
     run(*podman, "import", *(f"--change={line}" for line in settings), scratch / "base.tar", BASE)
     (application := scratch / "payments").mkdir()
-    (application / "payments.py").write_text(guide_block("# payments.py"))
+    for name in ("payments.py", "invoices.py"):
+        (application / name).write_text(guide_block(f"# {name}"))
     (application / "Containerfile").write_text(_APPLICATION)
     builds = {
         f"{REPOSITORY}:old": (directory / "old", "deploy/Containerfile"),

@@ -116,7 +116,7 @@ $(BUILD)/kubernetes: | tools
 kubelet: $(BUILD)/kubelet
 $(BUILD)/kubelet:
 	@$(CONDA) --prefix "$(abspath $@)" kubernetes-server=1.34 kubernetes-node=1.34 \
-		kubernetes-client=1.34 etcd coredns >/dev/null || { rm -rf $@; exit 1; }
+		kubernetes-client=1.34 etcd coredns consul >/dev/null || { rm -rf $@; exit 1; }
 
 # Unpacked, since an installation would start a daemon, or replace the host's.
 $(BUILD)/docker:

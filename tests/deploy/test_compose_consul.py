@@ -30,6 +30,7 @@ def test_each_peer_serves_as_consul_with_a_volume_and_a_grace(
         config = PeerConfig.from_env()
         assert {seed.target for seed in config.seeds} == COMPOSE["services"].keys()
         assert (config.fronts["consul"], config.restart_grace) == (("0.0.0.0:8500",), 60)
+        assert config.consul_central
         assert config.restart_signal == service.get("stop_signal", "SIGTERM")
         assert service["networks"]["default"]["aliases"] == ["consul"]
         assert (service["hostname"], service["volumes"]) == (name, [f"{name}:/var/lib/gossamer"])
@@ -69,7 +70,7 @@ class CentralPeers:
 
 @pytest.fixture
 def central(tmp_path: Path):
-    """Yield the peers, with an application that has registered once, at peer-2."""
+    """Yield the peers, with an application that depends on peer-2, since it has its address."""
     with ExitStack() as stack:
         application = HttpService("web")
         stack.callback(application.stop)
@@ -93,10 +94,29 @@ def test_a_restart_of_a_peer_removes_no_service_of_another_host(central: Central
         throughout(lambda: central.passes("web", "peer-3"), 1.5)
 
 
+@pytest.mark.processes
+def test_a_service_of_another_host_outlives_its_peer(central: CentralPeers) -> None:
+    with ExitStack() as stack:
+        application = HttpService("api")
+        stack.callback(application.stop)
+        # The peers are at 127.0.0.1, so this name stands for another host.
+        check = {"HTTP": f"http://localhost:{application.port}/go?/", "Interval": "1s"}
+        service = {"Name": "api", "Address": "localhost", "Port": application.port, "Check": check}
+        central.put("peer-2", "agent/service/register", service)
+        eventually(lambda: central.passes("api") and central.passes("api", "peer-3"), LIMIT)
+        with meanwhile({"api passes": lambda: central.passes("api")}):
+            central.running["peer-2"].kill()
+            eventually(lambda: not central.passes("web"), LIMIT)
+            asked = len(application.asked)
+            eventually(lambda: len(application.asked) > asked + 4, LIMIT)
+        central.put("peer-3", "agent/service/deregister/api", None)
+        eventually(lambda: not central.passes("api"), LIMIT)
+
+
 @outside_ci
 @pytest.mark.processes
 def test_what_a_crash_and_the_loss_of_a_disk_cost(central: CentralPeers) -> None:
-    """The migration guide states these results."""
+    """The guide states these results for services that depend on their peer."""
     entry = {"Node": "db", "Address": "192.0.2.1", "Service": {"Service": "db", "Port": 5432}}
     central.put("peer-2", "catalog/register", entry)
     twice = {"Name": "api", "Address": "192.0.2.2", "Port": 80}

@@ -73,6 +73,7 @@ seeds:
   podManagementPolicy: ""
   # To use the seeds as central peers, at NAME-central and NAME-central-dns, with the ports of `nodes`.
   # Their clients' instances then stay listed for 300 s while a seed restarts (--restart-grace).
+  # Those of Consul's clients move to another peer, if their checks can (--consul-central).
   http: {enabled: false}
   dns: {enabled: false}
   consul: {enabled: false}

@@ -85,8 +85,9 @@ def _kept(instance: Instance) -> dict[str, Any]:
 
 
 def _is_at(instance: Instance, node: str) -> bool:
-    kept = _kept(instance).get("node")
-    name = kept.get("Node") if isinstance(kept, dict) else instance.owner
+    kept = _kept(instance)
+    host = kept.get("node")
+    name = host.get("Node") if isinstance(host, dict) else kept.get("peer", instance.owner)
     return str(name).lower() == node.lower()
 
 

@@ -4,7 +4,7 @@ Every peer can read such a check, and any peer may run it, also one whose operat
 request. So a check moves only if it has no secret, and only reads from the instance itself:
 
 - It is a check by TCP, by gRPC, or by HTTP with `GET` or `HEAD`, without headers or body.
-- It goes to the address of the instance.
+- It goes to the address of the instance, and after a move it follows redirects only there.
 - That address is not link-local, since clouds serve credentials there. It is a loopback address
   only if the peer itself has one: then the whole mesh is on one host.
 
@@ -52,8 +52,10 @@ _KINDS: dict[str, type[TcpCheck | HttpCheck | GrpcCheck]] = {
 _BYTES_MOST = 16 * 1024
 
 
-def write_portable(plans: Sequence[CheckPlan], address: str, ip: str | None, home: str) -> str:
-    """Return the checks of an instance as its record has them; `home` is this peer's IP address.
+def write_portable(
+    plans: Sequence[CheckPlan], address: str, ip: str | None, home: str
+) -> tuple[str, str]:
+    """Return the checks and their options for a record; `home` is this peer's IP address.
 
     Raises `BadInput` with the name of a check that cannot move.
     """
@@ -62,9 +64,9 @@ def write_portable(plans: Sequence[CheckPlan], address: str, ip: str | None, hom
     if f".{address.lower()}".endswith(".localhost"):
         literal = "127.0.0.1"
     for plan in plans:
-        why = _obstacle(plan.check, address) or (literal and _refusal(literal, home))
-        if plan.consul or isinstance(plan.check, ExtendedCheck):  # records have no such fields
-            why = "it has consul, redirects or server_name"
+        why = _obstacle(_plain(plan.check), address) or (literal and _refusal(literal, home))
+        if plan.consul and not why:
+            why = _beyond_usual_limits(plan)
         if why:
             raise BadInput(
                 "checks",
@@ -78,30 +80,38 @@ def write_portable(plans: Sequence[CheckPlan], address: str, ip: str | None, hom
             f"the checks of a permanent instance have {len(text)} bytes, and the limit is"
             f" {_BYTES_MOST}: use fewer checks, or shorter paths",
         )
-    return text
+    return text, _options(plans)
 
 
-def is_written_as(plans: Sequence[CheckPlan], text: str) -> bool:
-    """Whether `write_portable` made this text of these checks."""
-    return all(type(each.check) in _KINDS.values() for each in plans) and _document(plans) == text
+def is_written_as(plans: Sequence[CheckPlan], text: str, options: str) -> bool:
+    """Whether `write_portable` made these texts of these checks."""
+    can_move = all(type(_plain(each.check)) in _KINDS.values() for each in plans)
+    return can_move and (_document(plans), _options(plans)) == (text, options)
 
 
-def read_portable(text: str, resolve: Resolve, home: Callable[[], str]) -> tuple[CheckPlan, ...]:
+def read_portable(
+    text: str, options: str, resolve: Resolve, home: Callable[[], str]
+) -> tuple[CheckPlan, ...]:
     """Return the checks in a record, which any peer may have written; raises `BadInput`."""
     try:
         plans = [_read(*each) for each in json.loads(text)[:CHECK_COUNT]]
+        by_name = json.loads(options or "{}")
+        plans = [_with_options(each, by_name.get(each.name, ())) for each in plans]
     except BadInput:
         raise
-    except ValueError, TypeError, LookupError, RecursionError:
+    except ValueError, TypeError, LookupError, AttributeError, RecursionError:
         raise BadInput("checks", "this version cannot read them") from None
     return tuple(replace(each, check=_Confined(each.check, resolve, home)) for each in plans)
 
 
-def portable_definitions(text: str, address: str) -> list[dict[str, Any]]:
-    """Return the definitions from which `write_portable` made a text, for an instance's address."""
-    definitions = []
+def portable_definitions(text: str, more: str, address: str) -> list[dict[str, Any]]:
+    """Return the definitions from which `write_portable` made its texts, for an address."""
+    definitions, by_name = [], json.loads(more or "{}")
     for kind, of_check, of_plan in json.loads(text or "[]"):
-        options = {**of_check, **of_plan}
+        options = {"name": _USUAL.name, **of_check, **of_plan}
+        options |= {
+            name: _OPTIONS[name] for name in _OPTIONS if name in by_name.get(options["name"], ())
+        }
         if "every" in options:
             options["interval"] = options.pop("every")
         port = options.pop("port", None)
@@ -119,8 +129,24 @@ def portable_definitions(text: str, address: str) -> list[dict[str, Any]]:
     return definitions
 
 
+def _plain(check: object) -> object:
+    """Return a check without its redirects, which are an option."""
+    return check.check if isinstance(check, ExtendedCheck) and not check.server_name else check
+
+
+def _beyond_usual_limits(plan: CheckPlan) -> str:
+    """Return why a peer that ignores the option `consul` would refuse a check; empty if not."""
+    try:
+        _check_limits(replace(plan, consul=False))
+    except BadInput as error:
+        return f"its {error.field} is out of range"
+    return ""
+
+
 def _obstacle(check: Any, address: str | None) -> str:
     """Return why a check cannot move; empty if it can."""
+    if isinstance(check, ExtendedCheck):
+        return "it has a server name for TLS"
     if type(check) not in _KINDS.values():
         return "it is not a TCP, gRPC or HTTP check"
     if check.address is not None and (address is None or _host(check.address) != _host(address)):
@@ -153,31 +179,52 @@ def _refusal(ip: str, home: str) -> str:
 # defaults are left out, so their names and defaults are frozen.
 def _document(plans: Sequence[CheckPlan]) -> str:
     written = [
-        (name, _changed(each.check, kind(), "address"), _changed(each, _USUAL, "check"))
+        (name, _changed(check, kind(), "address"), _changed(each, _USUAL, "check", "consul"))
         for each in plans
         for name, kind in _KINDS.items()
-        if type(each.check) is kind
+        if type(check := _plain(each.check)) is kind
     ]
     return json.dumps(written, separators=(",", ":")) if written else ""
 
 
+# The names of each check's options, by the name of the check. Unknown ones are ignored.
+def _options(plans: Sequence[CheckPlan]) -> str:
+    written = {
+        each.name: ["consul"] * each.consul + ["redirects"] * isinstance(each.check, ExtendedCheck)
+        for each in plans
+    }
+    return json.dumps(written, separators=(",", ":")) if any(written.values()) else ""
+
+
+def _with_options(plan: CheckPlan, names: Sequence[str]) -> CheckPlan:
+    if "redirects" in names and isinstance(plan.check, HttpCheck):
+        plan = replace(plan, check=ExtendedCheck(plan.check, redirects=_OPTIONS["redirects"]))
+    return replace(plan, consul="consul" in names)
+
+
+_OPTIONS: frozendict[str, Any] = frozendict(consul=True, redirects="host")
 _USUAL = CheckPlan(check=TcpCheck())
 
 
-def _changed(given: Any, usual: CheckAddress | CheckPlan, without: str) -> dict[str, object]:
-    values = {each.name: getattr(given, each.name) for each in fields(given)}
-    del values[without]
+def _changed(given: Any, usual: CheckAddress | CheckPlan, *without: str) -> dict[str, object]:
+    values = {
+        each.name: getattr(given, each.name) for each in fields(given) if each.name not in without
+    }
     return {name: value for name, value in values.items() if value != getattr(usual, name)}
 
 
 def _read(kind: str, of_check: dict[str, Any], of_plan: dict[str, Any]) -> CheckPlan:
     plan = CheckPlan(check=_KINDS[kind](**of_check), **of_plan)
-    check_text("name", plan.name, CHECK_NAME_LENGTH)
-    if plan.deregister_after is not None:
-        check_seconds("deregister_after", plan.deregister_after, INTERVAL_LEAST, SECONDS_MOST)
+    _check_limits(plan)
     if why := _obstacle(plan.check, None):
         raise BadInput("checks", f"the check {plan.name!r} is refused, since {why}")
     return replace(plan, every=max(plan.every, INTERVAL_LEAST))
+
+
+def _check_limits(plan: CheckPlan) -> None:
+    check_text("name", plan.name, CHECK_NAME_LENGTH)
+    if plan.deregister_after is not None:
+        check_seconds("deregister_after", plan.deregister_after, INTERVAL_LEAST, SECONDS_MOST)
 
 
 @dataclass(frozen=True, slots=True)

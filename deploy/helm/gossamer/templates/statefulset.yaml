@@ -9,6 +9,9 @@
 {{- if and (include "gossamer.interfaces" $workload | fromYaml) (not $hasGrace) }}
 {{- $args = append $args "--restart-grace=300" }}
 {{- end }}
+{{- if (.Values.seeds.consul).enabled }}
+{{- $args = append $args "--consul-central" }}
+{{- end }}
 {{- $_ := set $workload "args" $args }}
 {{- $_ := set $workload "fields" (include "gossamer.spread" $app | fromYaml) -}}
 # Peers that always run: the seeds of all others.  They need a Secret with the key of the mesh:

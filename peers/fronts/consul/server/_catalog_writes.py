@@ -208,7 +208,7 @@ class CatalogWrites:
             kept.pop("tags", None)
             kept |= {name: each for name, each in unpack(foreign).items() if name == "tags"}
             if peer != self._nodes.own:
-                kept["peer"] = peer  # this peer becomes the owner
+                kept.setdefault("peer", peer)  # this peer becomes the owner
             changed = replace(instance.change(tags=tags), foreign=pack_foreign(kept))
             self._catalog.register_or_replace(changed)
 

@@ -55,7 +55,7 @@ from ._own_services import OwnServices
 from ._queries import execute
 from ._requests import Steps, in_slices, read_namespaces
 from ._self import SelfHandlers, refuse_monitor
-from ._upkeep import keep_up
+from ._upkeep import keep_up, make_permanent
 
 _STATUSES: tuple[tuple[type[GossamerError], int], ...] = (
     (NotFound, 404),
@@ -176,6 +176,7 @@ class ConsulMount:
         delete_unseen: DeleteUnseen | None = None,
         settings: Settings | None = None,
         small_indexes: bool = False,
+        is_central: bool = False,
     ) -> None:
         """`peer` is the name of this peer, and `registry` is used without a caller's rights."""
         self._kv = kv
@@ -186,7 +187,7 @@ class ConsulMount:
         self._registry = registry
         self._nodes = Nodes(registry, peer)
         self._self = SelfHandlers(registry, self._nodes, settings)
-        self._ids = IdIndex(registry, self._nodes)
+        self._ids = IdIndex(registry, self._nodes, is_central=is_central)
         self._own = OwnServices(registry, self._nodes, self._ids)
         self._node_checks = NodeChecks(registry, self._nodes)
         self._lists = ListCache(registry, self._nodes, self._ids)
@@ -287,6 +288,8 @@ class ConsulMount:
         """Wake requests that wait for a change, and look after this peer's services."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(keep_up, self._registry, self._nodes, self._own, self._node_checks)
+            if self._ids.central.is_on:
+                nursery.start_soon(make_permanent, self._registry, self._own)
             nursery.start_soon(self._others.follow)
             nursery.start_soon(self._lists.follow_name)
             await self._lists.follow()

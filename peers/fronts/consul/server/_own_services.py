@@ -36,7 +36,7 @@ from gossamer.peers.system.http import HttpError
 
 from ._documents import check_id, service_id
 from ._local_id_index import OWN_MOST, IdIndex, peer_marks
-from ._mapping import SentCheck, SentService, is_from_client, unpack
+from ._mapping import SentCheck, SentService, is_central, is_from_client, unpack
 from ._namesakes import Namesakes
 from ._nodes import Nodes, OwnRegistry
 
@@ -47,6 +47,7 @@ class OwnServices:
     """Registers the services of this peer; changes go through the catalog that is passed in."""
 
     def __init__(self, registry: OwnRegistry, nodes: Nodes, ids: IdIndex) -> None:
+        self._central = ids.central
         self._registry = registry
         self._nodes = nodes
         self._ids = ids
@@ -92,7 +93,7 @@ class OwnServices:
             return True
         if "node" in kept and shown.source != IMPORT:
             return False
-        if is_local(shown.address):
+        if is_local(shown.address) and not is_central(shown):
             return kept.get("at") == self._mark
         if (shown.port or "none") == sent.fields.port:
             return True
@@ -110,6 +111,16 @@ class OwnServices:
                 self._exposed.keep((each.service, each.id), None)
                 self._ids.keep_free_ids(each)
                 self.namesakes.note_restored(each)
+            yield
+
+    def make_permanent(self) -> Iterator[None]:
+        """Let the services from before this peer became central outlive it too, in steps."""
+        for each in self._registry.own("http"):
+            is_shown = self._nodes.find_instance(each.service, each.id) == each
+            is_own = is_shown and not each.permanent and self._nodes.is_own(each)
+            sent = self.sent_for(each) if is_own else None
+            if sent is not None and self._central.register(self._registry, sent, warns=True):
+                self._exposed.pop((each.service, each.id), None)
             yield
 
     def is_exposed(self, service: str, id: str) -> bool:
@@ -157,16 +168,20 @@ class OwnServices:
             sent = sent._replace(kept={**sent.kept, "at": self._new_mark(sent)})
         # The new record may reach a peer before the end of its own, which must not give way.
         marked = sent._replace(kept={**sent.kept, "was": former[0].port}) if former else sent
-        instance, is_new = catalog.register_or_replace(marked.registration)
+        moving = self._central.register(catalog, marked, warns=present is None or present.permanent)
+        instance, is_new = moving or catalog.register_or_replace(marked.registration)
         if is_new:
             inherit_from_copy(self._registry, instance, sent.id)
         for each in former:
             with suppress(NotFound):  # it has ended with another one
-                catalog.deregister(each.service, each.id, owner=each.owner)
+                if not (moving and each.permanent):  # else the new record has replaced it
+                    catalog.deregister(each.service, each.id, owner=each.owner)
         place = instance.service, instance.id
         self._sent.keep(place, sent)
         self.namesakes.note_registered(instance, self._registry.condition().time)
-        if address is not None:
+        if moving:
+            self._exposed.pop(place, None)
+        elif address is not None:
             self._exposed.keep(place, None)
         self._ids.keep(instance, (each.id for each in sent.checks))
         if present is not None and (present.service, present.id) != place:
@@ -210,22 +225,27 @@ class OwnServices:
     def remove_check(self, catalog: Catalog, found: Instance, sent: SentService, name: str) -> None:
         """End one check of a service."""
         rest = tuple(each for each in sent.checks if each.definition["name"] != name)
-        left, _ = catalog.register_or_replace(sent._replace(checks=rest).registration)
-        self._sent.keep((found.service, found.id), sent._replace(checks=rest))
+        sent = sent._replace(checks=rest)
+        moving = self._central.register(catalog, sent, warns=found.permanent)
+        left, _ = moving or catalog.register_or_replace(sent.registration)
+        self._sent.keep((found.service, found.id), sent)
+        self._ids.keep(left, (each.id for each in rest))
         if left.own_status != "UP" and all(e.status in {"passing", "warning"} for e in left.checks):
             catalog.report(left.service, left.id, "UP")  # only this check kept it from that
 
     def sent_for(self, instance: Instance) -> SentService | None:
         """Return the registration of an instance; None unless a client of Consul has sent it."""
-        found = self._sent.get((instance.service, instance.id))
+        found = None if is_central(instance) else self._sent.get((instance.service, instance.id))
         if found is not None or not is_from_client(instance):
             return found
-        # An earlier life of this peer has received it; the disk has kept the checks.
+        # Another peer or an earlier life has received it; the record or the disk has the checks.
         kept = dict(unpack(instance.foreign))
+        if is_central(instance):
+            del kept["peer"]
         said = kept.pop("checks", {})
         checks = tuple(
             SentCheck(check_id(each["name"], instance), each, None, said.get(each["name"], {}))
-            for each in self._registry._check_definitions(instance.service, instance.id)
+            for each in self._registry._check_definitions(instance)
         )
         if instance.checks and not checks:
             return None
@@ -242,6 +262,7 @@ class OwnServices:
             zone=None if instance.zone_from else instance.zone,
             scheme=instance.scheme,
             ports=instance.ports,
+            region_address=instance.region_address,
             source=instance.source,
         )
         return SentService(service_id(instance), fields, kept, checks)

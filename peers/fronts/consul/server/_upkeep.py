@@ -2,6 +2,7 @@
 
 import logging
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
@@ -33,6 +34,15 @@ async def keep_up(
     """Apply the checks of nodes, and follow other peers' use of ids, until the peer stops."""
     async with trio.open_nursery() as nursery:
         await _follow(registry, nodes, own, checks, nursery)
+
+
+async def make_permanent(registry: OwnRegistry, own: OwnServices) -> None:
+    """Let a central peer's services from its disk outlive it, unless they have ended meanwhile."""
+    with suppress(GossamerError):  # the peer stops
+        await registry.joined()
+        await trio.sleep(_REMOVAL_WAIT)
+        for _ in own.make_permanent():
+            await trio.lowlevel.checkpoint()
 
 
 async def _restore(registry: OwnRegistry, nodes: Nodes, entries: Sequence[Instance]) -> None:

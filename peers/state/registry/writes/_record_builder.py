@@ -64,11 +64,12 @@ def read_registration(
     peer: str = "",
     time_ms: int,
     portable_checks: str = "",
+    check_options: str = "",
 ) -> tuple[InstanceKey, Record]:
     """Return the names and the record of a registration, still without stamps.
 
     `address` and `zone` are the defaults: those of the peer with the name `peer`.
-    `portable_checks` has the checks of a permanent instance.
+    `portable_checks` and `check_options` have the checks of a permanent instance.
     Raises `BadInput` or `TooLarge`.
     """
     home, address = address, address if wanted.address is None else wanted.address
@@ -85,7 +86,7 @@ def read_registration(
         raise
     _check_names_are_visible(subject, record)
     if portable_checks:
-        record = with_portable_checks(record, portable_checks)
+        record = with_portable_checks(record, portable_checks, check_options)
     check_size(subject, record)
     return subject, record
 
@@ -206,9 +207,10 @@ def _tail(
     )
 
 
-def with_portable_checks(record: Record, text: str) -> Record:
+def with_portable_checks(record: Record, text: str, options: str) -> Record:
     """Return a permanent record with the definitions of its checks."""
-    return replace(record, tail=whole_tail(record.tail, portable_checks=text))
+    tail = whole_tail(record.tail, portable_checks=text, check_options=options)
+    return replace(record, tail=tail)
 
 
 def whole_tail(tail: bytes = b"", **items: Any) -> bytes:

@@ -176,10 +176,16 @@ async def test_a_wrong_target_is_critical(
     assert (shown["Status"], "localhost" in shown["Output"]) == ("critical", True)
 
 
-async def test_consuls_rules_stay_out_of_records(peer: Peer, autojump_clock: MockClock) -> None:
-    """Earlier peers could not run such a check of a permanent instance."""
+@pytest.mark.parametrize(
+    "fields",
+    [{"server_name": "db"}, {"fall": 101}, {"interval": "25h"}, {"deregister_after": "25h"}],
+)
+async def test_a_permanent_instance_has_no_check_that_earlier_peers_could_not_run(
+    fields: dict[str, Any], peer: Peer, autojump_clock: MockClock
+) -> None:
+    check = {"tcp": True, "consul": True, **fields}
     with pytest.raises(BadInput, match="cannot move"):
-        peer.register("db", port=80, permanent=True, checks=[{"tcp": True, "consul": True}])
+        peer.register("db", port=80, permanent=True, checks=[check])
 
 
 @pytest.mark.sockets

@@ -27,44 +27,11 @@ def theory(
     n = scenario.peers
     if n < 2 or scenario.regions:  # the formulas are about one mesh
         return []
-    hop = mean_latency(scenario.network.latency) + config.gather
-    depth = tree_depth(n, config.tree_arity)
-    is_direct = suits_direct_delivery(config, n) and len(scenario.zones) < 2
-    shortcut = "; in a mesh this small, an occasional change takes one hop" if is_direct else ""
-    found = [
-        _spread(n, config, convergence),
-        Theory(
-            quantity="change known to half of the peers",
-            expected=max(1, depth - 1) * hop,
-            measured=convergence.half.p50,
-            unit="s",
-            source=f"depth of a {config.tree_arity}-ary tree over the members",
-            remark="each hop takes one mean latency and one `gather`; half of the peers are leaves"
-            + shortcut,
-        ),
-        Theory(
-            quantity="change known to all peers",
-            expected=depth * hop,
-            measured=convergence.p50,
-            unit="s",
-            source=f"depth of a {config.tree_arity}-ary tree over the members",
-            remark="without loss; a single change does not wait for `gather`, and rounds reach the "
-            f"peers that the tree misses{shortcut}",
-        ),
-    ]
-    if joins.changes:
-        found.append(
-            Theory(
-                quantity="newcomer or returned peer known to all",
-                expected=depth * hop,
-                measured=joins.p50,
-                unit="s",
-                source=f"depth of a {config.tree_arity}-ary tree over the members",
-                remark="after the exchange with a seed, which the model leaves out",
-            )
-        )
-    if scenario.network.paths:  # the formulas assume one latency for all
-        found = []
+    found = []
+    if not scenario.network.paths:  # these formulas assume one latency for all
+        found.append(_spread(n, config, convergence))
+        if config.eager:
+            found += _tree(scenario, config, convergence, joins)
     found += _detection(n, config, detection)
     found.append(
         Theory(
@@ -111,6 +78,7 @@ def shortest_suspicion(n: int, config: GossipConfig) -> float:
 
 def _spread(n: int, config: GossipConfig, convergence: Convergence) -> Theory:
     rounds = log2(n) + log(n)
+    ours = "forwards updates immediately" if config.eager else f"makes {config.gossip_nodes}"
     return Theory(
         quantity="change known to all peers, if it spread by rounds alone",
         expected=rounds * config.gossip_interval,
@@ -118,8 +86,50 @@ def _spread(n: int, config: GossipConfig, convergence: Convergence) -> Theory:
         unit="s",
         source="push epidemic, log2 n + ln n rounds (Pittel 1987)",
         remark=f"an upper reference: one push per round of {config.gossip_interval:g} s, where "
-        "this mesh forwards updates immediately",
+        f"this mesh {ours}",
     )
+
+
+def _tree(
+    scenario: Scenario, config: GossipConfig, convergence: Convergence, joins: Convergence
+) -> list[Theory]:
+    n = scenario.peers
+    hop = mean_latency(scenario.network.latency) + config.gather
+    depth = tree_depth(n, config.tree_arity)
+    is_direct = suits_direct_delivery(config, n) and len(scenario.zones) < 2
+    shortcut = "; in a mesh this small, an occasional change takes one hop" if is_direct else ""
+    found = [
+        Theory(
+            quantity="change known to half of the peers",
+            expected=max(1, depth - 1) * hop,
+            measured=convergence.half.p50,
+            unit="s",
+            source=f"depth of a {config.tree_arity}-ary tree over the members",
+            remark="each hop takes one mean latency and one `gather`; half of the peers are leaves"
+            + shortcut,
+        ),
+        Theory(
+            quantity="change known to all peers",
+            expected=depth * hop,
+            measured=convergence.p50,
+            unit="s",
+            source=f"depth of a {config.tree_arity}-ary tree over the members",
+            remark="without loss; a single change does not wait for `gather`, and rounds reach the "
+            f"peers that the tree misses{shortcut}",
+        ),
+    ]
+    if joins.changes:
+        found.append(
+            Theory(
+                quantity="newcomer or returned peer known to all",
+                expected=depth * hop,
+                measured=joins.p50,
+                unit="s",
+                source=f"depth of a {config.tree_arity}-ary tree over the members",
+                remark="after the exchange with a seed, which the model leaves out",
+            )
+        )
+    return found
 
 
 def _detection(n: int, config: GossipConfig, detection: Detection) -> list[Theory]:

@@ -4,7 +4,7 @@ import pytest
 from real.needed import outside_ci, sampled
 from samples.scenario_files import simulate_text
 
-from gossamer.simulations import ScenarioError
+from gossamer.simulations import ScenarioError, simulate
 from gossamer.simulations.report import Duration, Durations, reach_findings
 
 pytestmark = pytest.mark.long
@@ -202,3 +202,12 @@ def test_theory_follows_the_way_of_probing(schedule, periods):
     expected = {row.quantity: row.expected for row in report.theory}
 
     assert expected["crash first declared"] == pytest.approx(periods + 4, abs=0.01)
+
+
+@pytest.mark.parametrize("eager", [True, False])
+def test_theory_predicts_a_tree_only_if_there_is_one(eager):
+    mesh = {"peers": 4, "duration": 3, "event": [{"at": 1, "join": 1}]}
+
+    report = simulate(mesh | {"settings": {"eager": eager}})
+
+    assert sum("tree" in row.source for row in report.theory) == 3 * eager

@@ -125,6 +125,7 @@ class Workload:
         interval = self._world.peers[0].config.probe_interval
         self.quiet_from = ends_at - quiet_seconds(ends_at - self._world.now, interval)
         self._programs.connect()
+        self._world.writes.acknowledgements.limit_waits()
         for stream in _STREAMS:
             self._plan_next(stream)
         for group in self._callers:

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import partial
 
-from gossamer.gossip import EarlierMesh
+from gossamer.gossip import EarlierMesh, Signal
 from gossamer.peers.state.disk import SIGN_INTERVAL, WRITE_DELAY
 from gossamer.peers.state.disk.memory import MemoryDirectory, MemoryDisk
 
@@ -18,6 +18,8 @@ class Disks:
         self.has_disk = has_disk
         self.of: dict[SimulatedPeer, MemoryDirectory] = {}
         """Remove the entry of a stopped peer, and it restarts with an empty disk."""
+        self.written = Signal[[SimulatedPeer]]()
+        """Gets a peer when its disk has all its lasting changes."""
         self._mounted: dict[SimulatedPeer, MemoryDisk] = {}
 
     def install(self, mesh: Mesh) -> None:
@@ -37,14 +39,25 @@ class Disks:
         for peer in peers or self._mounted:
             if peer.running:
                 self._mounted[peer].flush(peer.now, view=view)
+                self.written(peer)
             if peer.state is ProcessState.RUNNING:
                 peer.drain()
+
+    def keep_awaited(self, peer: SimulatedPeer) -> None:
+        """Keep the lasting changes of a process that is about to be killed, while its host runs.
+
+        A real one hands them to the kernel at once, so only a power cut undoes them.
+        """
+        if (disk := self._mounted.get(peer)) is not None:
+            disk.write_awaited()
+            self.written(peer)
 
     def unmount(self, peer: SimulatedPeer) -> None:
         """Close the disk of a process that has ended; a graceful shutdown writes everything."""
         disk = self._mounted.pop(peer, None)
         if disk is not None and peer.state is ProcessState.LEFT:
             disk.flush(peer.now, view=True)
+            self.written(peer)
 
     def _earlier_mesh(self, peer: SimulatedPeer) -> EarlierMesh | None:
         if not self.has_disk(peer):
@@ -82,6 +95,7 @@ class TimedDisks(Disks):
                 return  # the process has ended
             if peer.state is ProcessState.RUNNING:
                 disk.write_due(peer.now)
+                self.written(peer)
                 peer.drain()
             if repeat:
                 peer.at(peer.now + delay, write)

@@ -1,4 +1,4 @@
-"""What became of the acknowledged writes and the broadcasts of a run."""
+"""What became of the writes and the broadcasts of a run."""
 
 from dataclasses import dataclass
 from typing import Literal
@@ -25,18 +25,23 @@ class LostWrite:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WriteTotals:
-    """The acknowledged writes of keys, drains and permanent instances."""
+    """The writes of keys, drains and permanent instances."""
 
     acknowledged: int
+    """Those that were saved before their response; the next five fields are about these."""
     replaced: int
     """Those that a later write replaced."""
     lost: int
     lost_safe: int
-    """Those of `lost` that had reached a second peer or a disk."""
+    """Those of `lost` that had reached a second peer or a disk: all, except in older reports."""
     offline: int
     """Those that only a disk had at the end, as that of a stopped peer."""
     losses: list[LostWrite]
-    """Up to 1,000 lost writes; those of `lost_safe` come first."""
+    """The first 1,000 lost writes."""
+    unsaved: int = 0
+    """The other writes, whose clients got the mark `unsaved`, an error, or no response."""
+    lost_unsaved: int = 0
+    """Those of `unsaved` that were lost."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -19,7 +19,14 @@ import trio
 
 from gossamer.gossip import Backoff, Gossip, Reason
 from gossamer.peers.model import BadInput, Conflict, RegistryConfig, Unavailable
-from gossamer.peers.state.records import Holders, is_outside_server, saving_holders
+from gossamer.peers.state.records import (
+    REPLICAS_MOST,
+    SAVED_WITHIN,
+    STRICT_WITHIN,
+    Holders,
+    is_outside_server,
+    saving_holders,
+)
 from gossamer.peers.system.log import logger
 lazy from gossamer.peers.runtime.storage import DiskWriter
 
@@ -27,13 +34,8 @@ from ._durability import LOOK_AGAIN, confirmed
 from ._lifecycle import Lifecycle
 from ._own_writes import RequestChanges, request_changes
 
-# In seconds.
-_SAVED_WITHIN = 0.5
-# Shorter than the timeout of clients, so that they learn that the change was made.
-_STRICT_WITHIN = 5.0
-# Between two confirmations for which nobody waits; it grows while they fail.
+# In seconds: between two confirmations for which nobody waits; it grows while they fail.
 _PAUSE_LEAST, _PAUSE_MOST = 0.1, 10.0
-_REPLICAS_MOST = 100
 # The peers that take the records of a leaving one, so that any one of them may be killed.
 _HEIRS = 2
 
@@ -100,10 +102,10 @@ class Saving:
         config, must_save = self._config(), durable is not False
         durable = config.durable if durable is None else durable
         replicas = config.replicas if replicas is None else replicas
-        if type(replicas) is not int or not 0 <= replicas <= _REPLICAS_MOST:
+        if type(replicas) is not int or not 0 <= replicas <= REPLICAS_MOST:
             raise BadInput(
                 "replicas",
-                f"replicas must be an integer from 0 to {_REPLICAS_MOST}, not {replicas!r}",
+                f"replicas must be an integer from 0 to {REPLICAS_MOST}, not {replicas!r}",
             )
         if durable and self._life.disk is None:
             raise Conflict(
@@ -120,7 +122,7 @@ class Saving:
     async def _secure(self, durable: bool, replicas: int, must_save: bool) -> tuple[str, ...]:
         life, wanted = self._life, self._committed()
         holders: tuple[str, ...] = ()
-        with trio.move_on_after(_STRICT_WITHIN):
+        with trio.move_on_after(STRICT_WITHIN):
             if durable and life.disk is not None:
                 await life.disk.secured()
                 self._saved = max(self._saved, wanted)
@@ -135,7 +137,7 @@ class Saving:
         others = {0: "", 1: "another peer"}.get(missing, f"{missing} other peers")
         where = " and ".join(filter(None, (there, others)))
         raise Unavailable(
-            f"the change was applied, but after {_STRICT_WITHIN:g} s it is not known to {where}",
+            f"the change was applied, but after {STRICT_WITHIN:g} s it is not known to {where}",
             field="replicas" if missing else "durable",
         )
 
@@ -154,7 +156,7 @@ class Saving:
         wanted = self._committed()
         if wanted and self._life.disk is None and not self._others(is_outside_server):
             return False  # the peers that had them are gone
-        with trio.move_on_after(_SAVED_WITHIN):
+        with trio.move_on_after(SAVED_WITHIN):
             await self._until_saved(wanted)
         return self._saved >= wanted
 
@@ -210,7 +212,7 @@ class Saving:
                     if receipt.cancelled or life.is_over:
                         break
                     if receipt.holders:  # the others may be dead, and not yet known as such
-                        scope.deadline = min(scope.deadline, trio.current_time() + _SAVED_WITHIN)
+                        scope.deadline = min(scope.deadline, trio.current_time() + SAVED_WITHIN)
                     with trio.move_on_after(LOOK_AGAIN):
                         await life.datagram()
         finally:
@@ -234,7 +236,7 @@ class Saving:
                 await self._life.changed()
                 backoff.reset()
             elif self._saved < wanted:
-                with trio.move_on_after(_SAVED_WITHIN):
+                with trio.move_on_after(SAVED_WITHIN):
                     await self._copy(1, is_outside_server, stored=True)
             if self._saved >= wanted:
                 backoff.reset()

@@ -27,6 +27,12 @@ from ._record_format import decode_record, may_be_permanent
 
 _LASTING = frozenset({*KEY_VALUES, MAINTENANCE, REMOTE_OPS})
 
+SAVED_WITHIN = 0.5
+"""The seconds for which a request waits until its change is saved."""
+STRICT_WITHIN = 5.0
+"""The same for `durable` and `replicas`; clients wait longer, so they learn that it was made."""
+REPLICAS_MOST = 100
+
 
 class Writer(Protocol):
     """The peer that has made a change, such as a `Gossip`."""

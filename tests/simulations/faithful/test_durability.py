@@ -97,18 +97,80 @@ def test_writes_on_the_disk_of_a_stopped_peer_are_neither_lost_nor_confirmed():
     assert report.expectations[0].status == "not measured"
 
 
-@pytest.mark.parametrize(("crash_at", "lost"), [(2.52, {("drain", False, False)}), (2.6, set())])
-def test_a_write_reaches_the_disk_after_a_delay(crash_at, lost):
+@pytest.mark.parametrize(
+    ("crash_at", "host", "disks", "lost_unsaved"),
+    [
+        (2.52, "false", "all", 0),
+        (2.52, "true", "all", 1),
+        (2.6, "true", "all", 0),
+        (2.6, "false", "a", 1),
+    ],
+)
+def test_a_cut_off_peer_acknowledges_only_what_its_disk_keeps(crash_at, host, disks, lost_unsaved):
     report = run(
         'at = 2, for = 1, cut = ["p3", "rest"]',
         'at = 2.5, drain = "p3"',
-        f'at = {crash_at}, for = 1, crash = "p3"',
-        disks="all",
-        measure="lost_safe_writes",
+        f'at = {crash_at}, for = 1, crash = "p3", host = {host}',
+        disks=disks,
     )
 
-    assert fates(report) == lost
+    assert report.writes.acknowledged == 11 - lost_unsaved
+    assert (report.writes.unsaved, report.writes.lost_unsaved) == (lost_unsaved, lost_unsaved)
     assert report.expectations[0].met
+
+
+def write_steadily(*events, **changes):
+    workload = {"instances": 0, "lookups": 0, "writes": 100, "keys": 100_000}
+    mesh = {"peers": 3, "duration": 8, "disks": "all", "workload": workload, "event": events}
+    return simulate(mesh | changes).writes
+
+
+def test_a_kill_of_all_peers_loses_no_write():
+    writes = write_steadily({"at": 1.5, "restart": "all", "down": 1})
+
+    assert (writes.lost, writes.unsaved) == (0, 0)
+
+
+def test_only_durable_writes_survive_a_power_cut_of_all_hosts():
+    cut = {"at": 1.5, "for": 1, "crash": "all", "host": True}
+
+    usual, durable = write_steadily(cut), write_steadily(cut, registry={"durable": True})
+
+    assert usual.lost > 0
+    assert (durable.lost, durable.lost_unsaved) == (0, usual.lost + usual.lost_unsaved)
+
+
+def test_a_peer_on_the_same_host_saves_no_write_of_a_peer_with_a_disk():
+    writes = write_steadily({"at": 1.5, "for": 1, "crash": "all", "host": True}, hosts=1)
+
+    assert writes.lost == 0 < writes.lost_unsaved
+
+
+def test_replicas_survive_the_loss_of_two_peers_with_their_disks():
+    events = (
+        {"at": 1, "for": 1, "cut": ["p0..p1", "p2"]},
+        {"at": 1.5, "for": 1, "crash": "p0..p1", "lose_disk": True},
+    )
+
+    usual, replicated = write_steadily(*events), write_steadily(*events, registry={"replicas": 2})
+
+    assert usual.lost > 0
+    assert (replicated.lost, replicated.lost_unsaved) == (0, usual.lost)
+
+
+@pytest.mark.parametrize("cut", [{"cut": ["p0", "rest"]}, {"cut_one_way": ["p1..p2", "p0"]}])
+def test_a_write_without_a_confirmation_in_time_is_unsaved_even_if_it_survives(cut):
+    writes = write_steadily({"at": 1, "for": 3, **cut}, disks=0)
+
+    # A third of the writes of those seconds.
+    assert writes.unsaved == pytest.approx(90, abs=30)
+    assert (writes.lost, writes.lost_unsaved) == (0, 0)
+
+
+def test_writes_that_replace_each_other_at_once_are_all_acknowledged():
+    workload = {"instances": 0, "lookups": 0, "writes": 500, "keys": 1}
+
+    assert write_steadily(workload=workload, disks=0, duration=2).unsaved == 0
 
 
 def test_an_unreplicated_write_does_not_hide_the_loss_of_the_one_before():
@@ -118,8 +180,8 @@ def test_an_unreplicated_write_does_not_hide_the_loss_of_the_one_before():
         RESTART,
     )
 
-    assert (report.writes.lost, report.writes.lost_safe) == (11, 10)
-    assert report.writes.replaced == report.keys.writes - 1 > 0
+    assert (report.writes.lost, report.writes.lost_unsaved, report.writes.replaced) == (10, 1, 0)
+    assert report.writes.unsaved == report.keys.writes > 1
 
 
 def test_the_example_meets_its_expectations():

@@ -1,10 +1,12 @@
-"""Measures failure detection: the time until a crash is known, and false accusations."""
+"""Measures failure detection: the time until a crash or a partition is known, and false accusations."""
 
 from collections.abc import Sequence
+from itertools import product
+from typing import NamedTuple
 
-from gossamer.simulations.report import Detection, FalseAccusations, Spread
+from gossamer.simulations.report import Detection, Duration, FalseAccusations, Spread
 
-from ._truth import Reachability
+from ._truth import ALIVE, SUSPECT, MemberViews, Reachability
 
 Incarnation = tuple[int, int]
 """A member's epoch, and its incarnation number."""
@@ -194,4 +196,65 @@ class CrashTracker:
             first_times=list(self._first),
             all_times=list(self._all),
             open=len(self._open),
+        )
+
+
+class _PartitionDeaths(NamedTuple):
+    has_deaths: bool
+    seconds: float
+    first: Duration
+    last: Duration
+
+
+class PartitionTracker:
+    """Times the deaths across the longest partition that had any; overlapping ones are one."""
+
+    def __init__(self, reach: Reachability, present: Sequence[bool], views: MemberViews) -> None:
+        self._reach = reach
+        self._present = present
+        self._views = views
+        self._groups: list[tuple[list[int], list[int]]] = []
+        self._began = 0.0
+        self._first: float | None = None
+        self._last = 0.0
+        self._longest: _PartitionDeaths | None = None
+
+    def reach_changed(self, now: float) -> None:
+        """Begin or end a measurement, if peers have become separated, or no longer are."""
+        groups = self._reach.separated_groups()
+        if not groups:
+            self._close(now)
+        elif not self._groups:
+            self._began, self._first = now, None
+        self._groups = groups
+
+    def failed(self, observer: int, subject: int, now: float) -> None:
+        """Record that an observer has declared a member dead."""
+        if self._groups and self._present[subject] and self._reach.is_separated(observer, subject):
+            self._last = now - self._began
+            if self._first is None:
+                self._first = self._last
+
+    def finish(self, now: float) -> tuple[Duration | None, Duration | None]:
+        """Return the times until the first and the last death; None if nobody was separated."""
+        self._close(now)
+        return (self._longest.first, self._longest.last) if self._longest else (None, None)
+
+    def _close(self, now: float) -> None:
+        if not self._groups:
+            return
+        seconds = now - self._began
+        first = last = Duration(seconds, censored=True)
+        if self._first is not None:
+            first = Duration(self._first)
+            last = last if self._is_anybody_listed() else Duration(self._last)
+        deaths = _PartitionDeaths(self._first is not None, seconds, first, last)
+        if self._longest is None or deaths[:2] > self._longest[:2]:
+            self._longest = deaths
+
+    def _is_anybody_listed(self) -> bool:
+        return any(
+            self._present[subject] and self._views.status(observer, subject) in (ALIVE, SUSPECT)
+            for near, far in self._groups
+            for observer, subject in product(near, far)
         )

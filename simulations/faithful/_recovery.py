@@ -8,10 +8,19 @@ Equal digests end both rounds at once.
 """
 
 from collections.abc import Callable
+from operator import attrgetter
 from typing import Final
 
 from gossamer.simulations import FabricClock
-from gossamer.simulations.report import Durations, HealingTimes, Span, Spread
+from gossamer.simulations.report import (
+    Durations,
+    FaultEnd,
+    HealingTimes,
+    Recovery,
+    SlowestRecovery,
+    Span,
+    Spread,
+)
 
 from ._agreement import Agreement, Head
 
@@ -156,9 +165,14 @@ class RecoveryTimer:
         self._since: float | None = None
         # The periods of the current sample before `_since`, in which no fault was active.
         self._earlier: list[Span] = []
+        self._zero = clock.now
+        # What has ended in the current sample, and the last stretch of each finished one.
+        self._ends: list[FaultEnd] = []
+        self._stretches: list[SlowestRecovery] = []
 
-    def fault_ended(self, began: float) -> None:
+    def fault_ended(self, began: float, end: FaultEnd) -> None:
         """Start or continue a measurement; the fault had been active since `began`."""
+        self._ends.append(end)
         if self._since is not None:
             self._earlier.append(Span(self._since, self._clock.now))
         while self._earlier and self._earlier[-1].until > began:
@@ -167,14 +181,29 @@ class RecoveryTimer:
         self._since = self._clock.now
         self._wait.restart()
 
-    def result(self) -> Durations:
-        """Return the recovery times."""
-        return Durations.of(self._took, [] if self._since is None else [self._elapsed()])
+    def result(self, ongoing: int) -> Recovery:
+        """Return the recovery times; `ongoing` faults have not ended."""
+        is_over = self._since is None
+        return Recovery(
+            times=Durations.of(self._took, [] if is_over else [self._elapsed()]),
+            ongoing=ongoing,
+            faults=sum(stretch.faults for stretch in self._stretches) + len(self._ends),
+            slowest=max(self._stretches, key=attrgetter("seconds"), default=None) if is_over else None,
+        )
 
     def _elapsed(self) -> float:
         assert self._since is not None
         return sum(span.seconds for span in self._earlier) + (self._clock.now - self._since)
 
     def _recovered(self) -> None:
+        assert self._since is not None
         self._took.append(self._elapsed())
-        self._since, self._earlier = None, []
+        self._stretches.append(
+            SlowestRecovery(
+                after=self._ends[-1],
+                at=round(self._since - self._zero, 9),
+                seconds=self._clock.now - self._since,
+                faults=len(self._ends),
+            )
+        )
+        self._since, self._earlier, self._ends = None, [], []

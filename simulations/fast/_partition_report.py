@@ -4,7 +4,7 @@ from math import inf
 
 import numpy as np
 
-from gossamer.simulations.report import Duration, Durations, HealingTimes, Recovery, Series, Spread
+from gossamer.simulations.report import Duration, Durations, HealingTimes, Recovery, Series, SlowestRecovery, Spread
 
 from ._rumor_spread import Seconds
 from ._supported_faults import Cut
@@ -40,8 +40,10 @@ def recovery(cut: Cut | None, end: float) -> Recovery:
     if cut.until == inf:
         return Recovery(ongoing=1)
     if cut.recovered_at > end:
-        return Recovery(times=Durations.of([], [cut.computed]))
-    return Recovery(times=Durations.of([cut.recovered_at - cut.until]))
+        return Recovery(times=Durations.of([], [cut.computed]), faults=1)
+    seconds = cut.recovered_at - cut.until
+    slowest = SlowestRecovery(after="fault ended", at=cut.until, seconds=seconds, faults=1)
+    return Recovery(times=Durations.of([seconds]), faults=1, slowest=slowest)
 
 
 def pending_series(cut: Cut | None, end: float, changes: Seconds) -> Series:

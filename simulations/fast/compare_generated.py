@@ -18,7 +18,7 @@ from gossamer.simulations import simulate
 from gossamer.simulations.report import SimulationReport
 
 from ._generated_partitions import Partition, generate
-from .compare_partition import FIGURES, faithful_report
+from .compare_partition import FIGURES, faithful_report, partition_times
 
 _SHARE = 0.25
 _SECONDS = 0.3
@@ -64,31 +64,14 @@ class Figure:
 def compare(partition: Partition, faithful: Sequence[SimulationReport]) -> Iterator[Figure]:
     """Yield the figures of a partition, except deaths that happen in neither model."""
     fast = [simulate(partition.scenario(seed), model="fast") for seed in _SEEDS]
-    real_times = [_times(partition, report) for report in faithful]
-    fast_times = [_times(partition, report) for report in fast]
+    real_times = [partition_times(report) for report in faithful]
+    fast_times = [partition_times(report) for report in fast]
     for index, name in enumerate(FIGURES):
         real = fmean(times[index] for times in real_times)
         modelled = fmean(times[index] for times in fast_times)
         if name == "recovery" or round(min(real, modelled), 6) < partition.seconds:
             is_marked = any(name in remark for remark in fast[0].extrapolated)
             yield Figure(partition, name, real, modelled, is_marked)
-
-
-def _times(partition: Partition, report: SimulationReport) -> tuple[float, float, float]:
-    """Return the `FIGURES` of a run; a death that did not happen counts as the end of the cut."""
-    healing = report.healing
-    recovery = report.recovery.times.max
-    assert recovery is not None
-    if healing.first_death and healing.last_death:
-        return healing.first_death.seconds, healing.last_death.seconds, recovery.seconds
-
-    def until(deaths: int) -> float:
-        samples = zip(report.series.seconds, report.series.dead, strict=True)
-        times = [at - partition.at for at, dead in samples if dead >= deaths]
-        return min([*times, partition.seconds])
-
-    separated_pairs = partition.peers**2 - sum(side**2 for side in partition.sides)
-    return until(1), until(separated_pairs), recovery.seconds
 
 
 def _within(figures: Sequence[Figure]) -> str:

@@ -30,14 +30,12 @@ def partition_scenario(peers: int, seed: int) -> Scenario:
 
 
 def partition_times(report: SimulationReport) -> tuple[float, float, float]:
-    """Return the seconds until the first and the last death, and those of the recovery."""
+    """Return the `FIGURES` of a run; a death that did not happen counts as the end of the cut."""
     healing, recovery = report.healing, report.recovery.times.max
     assert recovery is not None
-    if healing.first_death and healing.last_death:
-        return healing.first_death.seconds, healing.last_death.seconds, recovery.seconds
-    dead, seconds = report.series.dead, report.series.seconds
-    first = next(at for at, count in zip(seconds, dead, strict=True) if count)
-    return first - _CUT_AT, seconds[dead.index(max(dead))] - _CUT_AT, recovery.seconds
+    assert healing.first_death is not None
+    assert healing.last_death is not None
+    return healing.first_death.seconds, healing.last_death.seconds, recovery.seconds
 
 
 def _faithful(directory: Path, peers: int, seed: int) -> SimulationReport:

@@ -50,14 +50,12 @@ def test_failed_calls_of_the_workload():
     [
         ([], "convergence", "each change"),
         ([{"at": 3, "for": 8, "cut": ["p0", "p1..p3"]}], "recovery", "the fault ended"),
-        ([{"at": 3, "crash": 1}], "recovery", "the fault"),
+        ([{"at": 3, "crash": 1}], "recovery", "the crash"),
     ],
 )
 def test_the_verdict_has_the_longest_time_until_all_agreed(events, label, cause):
     report = simulate({"peers": 4, "duration": 25, "event": events})
-    time, said = re.match(
-        r"all peers agreed .*?([\d.]+ m?s) after ([a-z ]+)", verdict(report)[1]
-    ).groups()
+    time, said = re.search(r" agreed .*?([\d.]+ m?s) after ([a-z ]+)", verdict(report)[1]).groups()
     assert said == cause
     assert re.findall(r"[\d.]+ m?s\b", dict(summary_lines(report))[label])[-1] == time
 

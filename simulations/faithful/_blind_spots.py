@@ -3,6 +3,8 @@
 The factors are those of the runs in `simulations/fast/comparison.md`, under "What it ignores".
 """
 
+from collections.abc import Sequence
+
 from gossamer.gossip import GossipConfig
 from gossamer.simulations.report import listed
 from gossamer.simulations.scenario import (
@@ -16,12 +18,8 @@ from gossamer.simulations.scenario import (
 
 def assumptions(scenario: Scenario, layout: Layout) -> list[str]:
     """Return the client that a run plays, and the facts that its scenario does not give."""
-    clients = list(dict.fromkeys(map(_client, scenario.callers)))
-    lines = []
-    if clients:
-        settings = f" with {clients[0]}" if len(clients) == 1 else ", with their own settings"
-        lines.append(f"callers use attach() and the httpx transport{settings}")
-    elif scenario.workload.lookups:
+    lines = _kinds_of_callers(scenario.callers)
+    if not lines and scenario.workload.lookups:
         lines.append("callers use an embedded peer and the httpx transport with zone=")
     if any(item.needs for item in scenario.services):
         lines.append("calls for needs send no packets: their loss, delay and retries do not count")
@@ -35,7 +33,32 @@ def assumptions(scenario: Scenario, layout: Layout) -> list[str]:
     return [*lines, *layout.lookalikes()]
 
 
+def _kinds_of_callers(callers: Sequence[ServiceCaller]) -> list[str]:
+    kinds: dict[float | None, list[ServiceCaller]] = {}
+    for caller in callers:
+        kinds.setdefault(caller.refresh, []).append(caller)
+    lines = []
+    for refresh, alike in kinds.items():
+        who = "callers"
+        if len(kinds) > 1:
+            services = dict.fromkeys(caller.service for caller in alike)
+            are_all = all(each.refresh == refresh for each in callers if each.service in services)
+            who = f"{'' if are_all else 'some '}callers of {listed(list(services))}"
+        clients = list(dict.fromkeys(map(_client, alike)))
+        settings = f" with {clients[0]}" if len(clients) == 1 else ", with their own settings"
+        if refresh is None:
+            lines.append(f"{who} use attach() and the httpx transport{settings}")
+        else:
+            how = f"fetch the list every {refresh:g} s" if refresh else "follow each change"
+            lines.append(
+                f"{who} are gateways or DNS clients{settings}; they {how}, and eject nothing"
+            )
+    return lines
+
+
 def _client(caller: ServiceCaller) -> str:
+    if caller.refresh is not None:
+        return f"timeout={caller.timeout:g} and retries={caller.retries}"
     preference = "zone=" if caller.prefer_zone else "no zone="
     return f"timeout={caller.timeout:g}, retries={caller.retries} and {preference}"
 
@@ -59,8 +82,9 @@ def theory_warning(scenario: Scenario, config: GossipConfig) -> str:
     has_faults = any(not isinstance(event.action, CrashAction) for event in scenario.events)
     if has_faults or scenario.network.loss:
         ignored.append("loss and all faults but crashes (changes can take arbitrarily longer)")
-    ignored.append("that single changes are sent at once (they can be 9 times faster)")
-    return f"Theory ignores {listed(ignored, whole=True)}"
+    if config.eager:
+        ignored.append("that single changes are sent at once (they can be 9 times faster)")
+    return f"Theory ignores {listed(ignored, whole=True)}" if ignored else ""
 
 
 def _ignored_by_both(scenario: Scenario) -> list[str]:

@@ -195,3 +195,42 @@ def test_a_lease_is_proposed_for_a_root_that_ended_with_its_peer():
         event={"at": 2, "crash": "p3"},
     )
     assert "a lease of 20 s for db, outside the peers' processes" in [x.change for x in advice]
+
+
+def changes_tried(*events, **caller):
+    document = {
+        "peers": 4,
+        "duration": 12,
+        "zone": [{"name": "a"}, {"name": "b"}],
+        "workload": {"instances": 0, "lookups": 0, "probes": 0},
+        "service": [{"name": "pay", "peers": "p3"}],
+        "caller": [{"service": "pay", "peers": "p0", "lookups": 5, "timeout": 1, **caller}],
+        "event": list(events),
+    }
+    scenario = from_document(document, "test")
+    return [advice.change for advice in advise(scenario, simulate(scenario)).advice]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("events", "is_tried"),
+    [
+        ([{"stop": "pay"}], False),
+        ([{"errors": "pay"}], False),
+        ([{"drain": "all"}], False),
+        ([{"stop": "pay", "peers": "b"}], True),
+        ([{"stop": "pay", "for": 0.5}, {"cut": ["a", "b"]}], True),
+    ],
+)
+def test_no_instance_is_tried_that_the_same_event_would_take_out(events, is_tried):
+    tried = changes_tried(*({"at": 1, "for": 8} | event for event in events))
+
+    assert any("one more instance" in change for change in tried) == is_tried
+
+
+@pytest.mark.long
+def test_a_gateway_that_polls_is_tried_with_a_watch_and_with_no_policy():
+    tried = changes_tried({"at": 1, "for": 2, "errors": "pay"}, refresh=5, retries=3)
+
+    assert "refresh = 0, to follow each change" in tried
+    assert not any("policy" in change for change in tried)

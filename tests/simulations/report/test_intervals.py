@@ -28,7 +28,7 @@ def test_the_detection_of_crashes_and_the_return_of_hosts_have_a_time_each():
     report = run({"at": 2, "for": 15, "crash": "p3..p4", "host": True}, log=log)
 
     assert verdict(report)[1] == (
-        f"all peers knew of each crash within {duration(max(deaths(log, 2)))},"
+        f"all peers knew of each crash within {duration(max(deaths(log, 2)))}"
         f" and agreed {duration(report.recovery.times.max.seconds)} after the hosts returned"
     )
     assert report_of(report.as_json()).recovery == report.recovery
@@ -37,7 +37,7 @@ def test_the_detection_of_crashes_and_the_return_of_hosts_have_a_time_each():
 @pytest.mark.parametrize(
     ("events", "said"),
     [
-        ([{"crash": "p1", "for": 3}], "knew of the crash within T, and agreed T after the restart"),
+        ([{"crash": "p1", "for": 3}], "knew of the crash within T and agreed T after the restart"),
         ([{"crash": "db-1", "host": True}], "agreed right after the crash"),
         ([{"crash": "db-1", "host": True, "for": 2}], "agreed right after the host returned"),
         ([{"restart": "p1", "graceful": True}], "agreed T after the restart"),

@@ -188,7 +188,9 @@ class RecoveryTimer:
             times=Durations.of(self._took, [] if is_over else [self._elapsed()]),
             ongoing=ongoing,
             faults=sum(stretch.faults for stretch in self._stretches) + len(self._ends),
-            slowest=max(self._stretches, key=attrgetter("seconds"), default=None) if is_over else None,
+            slowest=max(self._stretches, key=attrgetter("seconds"), default=None)
+            if is_over
+            else None,
         )
 
     def _elapsed(self) -> float:

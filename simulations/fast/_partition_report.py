@@ -4,7 +4,15 @@ from math import inf
 
 import numpy as np
 
-from gossamer.simulations.report import Duration, Durations, HealingTimes, Recovery, Series, SlowestRecovery, Spread
+from gossamer.simulations.report import (
+    Duration,
+    Durations,
+    HealingTimes,
+    Recovery,
+    Series,
+    SlowestRecovery,
+    Spread,
+)
 
 from ._rumor_spread import Seconds
 from ._supported_faults import Cut

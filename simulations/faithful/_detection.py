@@ -1,4 +1,4 @@
-"""Measures failure detection: the time until a crash or a partition is known, and false accusations."""
+"""Measures failure detection: the times of crashes and partitions, and false accusations."""
 
 from collections.abc import Sequence
 from itertools import product

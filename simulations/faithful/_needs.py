@@ -11,6 +11,7 @@ work. So it looks at each pair of instances at most once, whatever shape the gra
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from functools import cache
 from typing import Final
 
 from gossamer.simulations.scenario import needs_of
@@ -19,8 +20,8 @@ from ._truth import Provider
 from ._world import World
 
 # Results are reused for this many seconds for each need that was searched, up to a limit. So those
-# of a small graph are exact, and a large one is not searched again for each call.
-_REUSE_PER_NEED: Final = 50e-6
+# of a small graph are all but exact, and a large one is not searched again for each call.
+_REUSE_PER_NEED: Final = 0.0002
 _LONGEST_REUSE: Final = 0.25
 
 type Chain = tuple[str, ...]
@@ -44,6 +45,7 @@ class _Search:
     """The results for the instances that were asked about, and for those that they use."""
 
     began: float
+    responds: Callable[[Provider], bool]
     links: list[Link] = field(default_factory=list)
     lacks: dict[Provider, Chain] = field(default_factory=dict)
     """Empty for an instance that works."""
@@ -59,7 +61,7 @@ class Needs:
         self.of = needs_of(world.scenario.services)
         """What each service needs; one that needs nothing is left out."""
         self._fails_over = {item.name for item in world.scenario.services if item.failover}
-        self._search = _Search(world.now)
+        self._search = _Search(world.now, cache(responds))
 
     def lack(self, provider: Provider) -> Chain:
         """Return what a running instance lacks, from its own need to the root; empty if nothing."""
@@ -77,7 +79,7 @@ class Needs:
         search.is_surveyed = True
         for service in self.of:
             for provider in truth.known(service):
-                if provider.place not in truth.dark and self._responds(provider):
+                if provider.place not in truth.dark and search.responds(provider):
                     self._settle(search, provider)
         return search.links
 
@@ -99,7 +101,7 @@ class Needs:
     def _current_search(self) -> _Search:
         search, now = self._search, self._world.now
         if now - search.began > min(len(search.links) * _REUSE_PER_NEED, _LONGEST_REUSE):
-            self._search = _Search(now)
+            self._search = _Search(now, cache(self._responds))
         return self._search
 
     def _settle(self, search: _Search, start: Provider) -> None:
@@ -119,20 +121,21 @@ class Needs:
                 link.behind = link.behind or search.lacks[other]
             else:
                 link.is_broken = True
-                if not search.lacks[link.provider]:
-                    chain = search.lacks[link.provider] = link.service, *link.behind
-                    for waiting in relying.pop(link.provider, ()):
-                        waiting.behind = waiting.behind or chain
-                        pending.append(waiting)
+                chain = link.service, *link.behind
+                chain = min(search.lacks[link.provider] or chain, chain, key=len)
+                search.lacks[link.provider] = chain
+                for waiting in relying.pop(link.provider, ()):
+                    waiting.behind = waiting.behind or chain
+                    pending.append(waiting)
 
     def _add(self, search: _Search, provider: Provider) -> list[Link]:
         needed = self.of.get(provider.service, ())
-        links = [Link(provider, name, self._candidates(provider, name)) for name in needed]
+        links = [Link(provider, name, self._candidates(search, provider, name)) for name in needed]
         search.lacks[provider] = ()
         search.links += links
         return links
 
-    def _candidates(self, provider: Provider, service: str) -> Iterator[Provider]:
+    def _candidates(self, search: _Search, provider: Provider, service: str) -> Iterator[Provider]:
         for other in self.known_to(provider, service):
-            if self._responds(other) and self._world.connects(provider.place, other.place):
+            if search.responds(other) and self._world.connects(provider.place, other.place):
                 yield other

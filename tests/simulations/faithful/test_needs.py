@@ -57,6 +57,13 @@ def test_a_root_with_callers_of_its_own_is_told_once():
     ]
 
 
+def test_a_direct_need_is_named_before_a_detour_to_the_same_root():
+    needs = {"auth": ["db"], "api": ["auth", "db"]}
+    document = scenario(needs, ZONE_DIES, called=("auth", "api"), db={"peers": "c"})
+    causes = {each.cause for row in simulate(document).reach for each in row.impacts if each.root}
+    assert causes == {"it needs db"}
+
+
 def test_each_of_two_roots_is_named():
     in_c = {"peers": "c"}
     report = simulate(scenario({"api": ["db", "queue"]}, ZONE_DIES, db=in_c, queue=in_c))

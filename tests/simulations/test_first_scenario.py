@@ -59,6 +59,23 @@ def test_the_search_of_the_guide_keeps_a_failing_run_that_the_command_repeats(
     assert json.loads(repeated.out)["digest"] == names["report"].digest
 
 
+@pytest.mark.long
+def test_the_first_rehearsal_finds_and_repairs_a_hidden_dependency(tmp_path):
+    page, file = manual_page("first-rehearsal.md"), tmp_path / "shop.toml"
+    first, services = code_blocks(page, "toml")
+    [shown] = code_blocks(page, "text")
+    [repair] = re.findall("give `redis` the instances `(.*?)`", page.read_text())
+    hidden = re.sub(r"(?ms)^service = \[.*?^]\n", services, first)
+
+    file.write_text(hidden)
+    found = gossamer("simulate", str(file))
+    file.write_text(hidden.replace("{ frankfurt = 2 }", repair))
+    repaired = gossamer("simulate", str(file))
+
+    assert [part for part in shown.split("…") if part not in found.out] == []
+    assert (found.code, repaired.code) == (1, 0)
+
+
 @pytest.mark.parametrize("text", ['zones = ["eu"]', "peers = 0", "event = [{ duration = 3 }]"])
 def test_a_mapping_has_the_errors_of_a_file(text):
     with pytest.raises(ScenarioError) as of_file:

@@ -91,6 +91,15 @@ def test_an_instance_that_it_has_not_fetched_yet_is_not_blamed_on_heartbeats():
     assert "heartbeat" not in causes
 
 
+def test_self_preservation_is_not_blamed_for_an_old_list():
+    crash, embedded = {"at": 0, "crash": "p2..p3", "host": True}, {"name": "web", "peers": "p1..p3"}
+
+    report = run(crash, service=embedded, refresh=600, duration=30)
+
+    assert report.lookups.dead_preserved
+    assert cause_findings(report)[0].endswith("but still listed")
+
+
 def test_the_report_names_each_kind_of_caller():
     others = [{"service": "web", "refresh": 0, "retries": 2}, {"service": "web"}]
 

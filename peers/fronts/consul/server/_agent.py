@@ -36,6 +36,7 @@ from ._mapping import (
     SentCheck,
     SentService,
     check_status,
+    is_central,
     read_sent_check,
     read_service,
     unpack,
@@ -221,12 +222,19 @@ class Agent:
         statuses, pieces, of_node = set(), [], self._node_checks()
         shown = self._catalog.lookup(service, all=True, portless=True)
         for each in map(self._nodes.as_defined_here, shown):
-            if each.owner == self._nodes.own and self._nodes.is_readable(each):
+            if self._is_here(each):
                 entry = self._entry(each, of_node)
                 statuses.add(entry["AggregatedStatus"])
                 pieces.append(encode_json(entry))
             yield
         return _show_health(request, statuses, b"[%b]" % b",".join(pieces))
+
+    def _is_here(self, instance: Instance) -> bool:
+        if not self._nodes.is_readable(instance):
+            return False
+        if is_central(instance):
+            return self._nodes.is_at_home(instance)
+        return instance.owner == self._nodes.own
 
     def show_health_of_one(self, request: Request) -> Response:
         """As `show_health`, for the service with an id."""

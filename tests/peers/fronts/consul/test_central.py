@@ -204,6 +204,8 @@ async def test_the_next_owner_does_not_treat_a_service_as_its_own(kind, open_sit
         await site.lose(1)
         owner = site.client(site.owner())
         assert await owner.read("agent/services") == await owner.read("agent/checks") == {}
+        if kind != "released":
+            assert (await owner.get("agent/health/service/name/web")).status == 404
         await owner.done("agent/maintenance?enable=true")
         await owner.done("agent/check/register", {"Name": "disk", "TTL": "1h"})
         await trio.sleep(3)

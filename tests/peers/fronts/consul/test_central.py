@@ -343,13 +343,19 @@ async def test_a_moved_check_follows_redirects_only_at_its_own_address(open_site
 
 async def test_a_moved_check_keeps_consuls_rules(open_site, autojump_clock):
     """By the native rules, a check that flaps needs more and more passes."""
+
+    def shown():
+        return site.peers[2].find("web", f"web-1@{POD}")
+
     async with open_site() as site:
         await site.register(1, web())
         await site.lose(1)
+        for number in range(5):  # a service that needs the instance would end its backoff
+            site.peers[2].register("web", id=f"x{number}", port=80 + number)
         for _ in range(6):
             for head, status in (("500 Error", "DOWN"), ("200 OK", "UP")):
                 site.pods[POD].responses["/health"] = head
-                await until(lambda status=status: site.instances()[0].status == status, 3)
+                await until(lambda status=status: shown().status == status, 3, interval=0.2)
 
 
 async def test_of_pods_with_one_id_a_request_means_that_of_its_sender(open_site, autojump_clock):

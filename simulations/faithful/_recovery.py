@@ -23,6 +23,7 @@ from gossamer.simulations.report import (
 )
 
 from ._agreement import Agreement, Head
+from ._detection import PartitionTracker
 
 # The interval at which peers are compared, and so the precision of the results.
 _CHECK_INTERVAL: Final = 0.01
@@ -81,7 +82,8 @@ class HealingTimer:
     It includes any fault that delays this, even the next partition.
     """
 
-    def __init__(self, clock: FabricClock, agreement: Agreement) -> None:
+    def __init__(self, clock: FabricClock, agreement: Agreement, deaths: PartitionTracker) -> None:
+        self.deaths = deaths
         self._clock = clock
         self._wait = _Wait(clock, agreement, self._agreed)
         self._heals = 0
@@ -104,12 +106,15 @@ class HealingTimer:
             self._waiting_since.pop()
 
     def result(self) -> HealingTimes:
-        """Return the healing times."""
+        """Return the healing times, and those of the deaths before."""
+        first, last = self.deaths.finish(self._clock.now)
         return HealingTimes(
             heals=self._heals,
             equal_roots=Spread.of(self._took),
             times=Durations.of(self._took, [waited for waited in self._waited() if waited]),
             unhealed=self._is_partitioned,
+            first_death=first,
+            last_death=last,
         )
 
     def _waited(self) -> list[float]:

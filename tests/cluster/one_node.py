@@ -208,6 +208,4 @@ def _cpu_time(node, uid):
 
 def _helm(command, chart=ROOT / CHART, *options, tag="new"):
     image = f"--set=image.repository={REPOSITORY},image.tag={tag}"
-    # The upgrade step for callers without tokens; the last release's chart refuses the value.
-    trust = ["--set=trustNetwork=true"] if tag == "new" else []
-    return run("helm", command, "gossamer", chart, image, *trust, *options)
+    return run("helm", command, "gossamer", chart, image, "--set=trustNetwork=true", *options)

@@ -24,8 +24,8 @@ from functools import partial
 from pathlib import Path
 
 PORT = 8080
-REAPED_AFTER = 30
-"""The seconds of `DeregisterCriticalServiceAfter`."""
+REAPED_AFTER = 60
+"""The seconds of `DeregisterCriticalServiceAfter`; Consul allows no fewer."""
 _CENTRAL = ("gossamer-central", 8500)
 
 

@@ -164,19 +164,23 @@ class ThreeNodes(Story):
         say(f"loss of {lost.name}, whose seed has the instance of stock on {host.name}")
         with self._staying_listed(others):
             lost.power_off()
+            wait_for("its peers are dead", lambda: all(_are_dead(lost, at) for at in others), 90)
             await_status("the lost pod fails its check", lost_id, "critical", 90)
-            await_status("the lost pod's instance ends", lost_id, None, REAPED_AFTER + 30)
+        for response, status in ((500, "critical"), (200, "passing")):
+            _request(f"http://{moved}:{PORT}/{response}", "PUT")
+            await_status(f"the moved check is {status}", moved_id, status)
+        say("its peers are forgotten")
+        with self._staying_listed(others):
             kubectl("delete", "node", lost.name)
             with _forwarded_port(others[0]):
                 gossamer("forget", "--dead")
             wait_for("the alarm's end", lambda: not any(map(_alarms, others)), 30)
+            # Until now, the pod might have been healthy behind a partition.
+            await_status("the lost pod's instance ends", lost_id, None, REAPED_AFTER + 30)
             wait_for("the lost pods are unlisted", lambda: not _listed_on(lost, others[0]), 120)
         with self._called(_callers(others), "the other nodes' calls work"):
             pass
-        say("the moved check runs, and ends the instance of a killed pod")
-        for response, status in ((500, "critical"), (200, "passing")):
-            _request(f"http://{moved}:{PORT}/{response}", "PUT")
-            await_status(f"the moved check is {status}", moved_id, status)
+        say("the moved instance ends after its pod is killed")
         _request(f"http://{moved}:{PORT}/kill", "PUT")
         killed_at = time.monotonic()
         await_status("the killed pod's instance ends", moved_id, None, REAPED_AFTER + 30)
@@ -186,10 +190,11 @@ class ThreeNodes(Story):
 
     def _seed_with_foreign_instance(self):
         """Return a node whose seed owns another node's instance of `stock`, and that node."""
+        seeds = {f"gossamer-{number}": node for number, node in enumerate(self._nodes)}
         for _ in range(10):
-            owners = {each["id"]: each["owner"] for each in _lookup("stock", self._nodes[0])}
+            owners = {each["address"]: each["owner"] for each in _lookup("stock", self._nodes[0])}
             for host in self._nodes:
-                node = self._nodes[int(owners[_stock_id(host)].removeprefix("gossamer-"))]
+                node = seeds.get(owners[_address("stock", host)], host)
                 if node is not host:
                     return node, host
             self._replace_stock(self._nodes[0])
@@ -372,6 +377,13 @@ def _addresses(service, node):
 def _listed_on(lost, node):
     """Return the addresses of a lost node that another node's peer lists."""
     return [each for service in _SERVICES for each in _addresses(service, node) if lost.has(each)]
+
+
+def _are_dead(lost, node):
+    """Return whether a node's peer knows no living member on a lost node."""
+    members = json.loads(_request(f"http://{_address('gossamer-node', node)}:8761/v1/members"))
+    living = (each for each in members["members"] if each["status"] in ("alive", "suspect"))
+    return not any(lost.has(each["address"].partition(":")[0]) for each in living)
 
 
 def _stock_id(node):

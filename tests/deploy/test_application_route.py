@@ -105,6 +105,14 @@ def test_the_probe_fails_with_a_wrong_key(tmp_path, seed, workers):
     assert not seed.lookup("payments")
 
 
+@pytest.mark.parametrize("is_own_seed", [False, True], ids=["no-seeds", "its-own-seed"])
+def test_the_probe_passes_at_the_first_member_of_a_mesh(tmp_path, is_own_seed):
+    address = free_address()
+    seeds = {"GOSSAMER_JOIN": address} if is_own_seed else {}
+    with pod(tmp_path, EMBEDDED, workers=2, GOSSAMER_BIND=address, **seeds) as probe:
+        eventually(lambda: probe() == 200, LIMIT)
+
+
 def test_an_attached_program_starts_once_its_peer_runs(tmp_path):
     address = free_address()
     with pod(tmp_path, ATTACHED, route="/listed", GOSSAMER_HTTP=address) as probe:

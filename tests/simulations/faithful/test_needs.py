@@ -72,6 +72,22 @@ def test_each_of_two_roots_is_named():
     ]
 
 
+def test_the_root_of_most_failed_calls_leads_even_if_another_came_earlier_and_later():
+    blips = {"at": 0.5, "for": 0.5, "every": 8, "times": 2, "errors": "queue"}
+    report = simulate(scenario({"api": ["queue", "db"]}, blips, {"at": 2, "for": 6, "stop": "db"}))
+    assert verdict(report)[1].startswith("db is down: ")
+    assert [cause.split()[0] for cause in cause_findings(report)[:2]] == ["db", "queue"]
+
+
+@pytest.mark.parametrize(("seconds", "leads"), [(1, False), (6, True)])
+def test_a_root_does_not_lead_if_another_service_was_down_far_longer(seconds, leads):
+    events = {"at": 1, "for": seconds, "errors": "db"}, {"at": 1, "for": 8, "stop": "pay"}
+    report = simulate(scenario({"api": ["db"], "pay": []}, *events, called=("api", "pay")))
+    assert verdict(report)[1].startswith("db is down: ") == leads
+    assert "pay is down" in verdict(report)[1]
+    assert cause_findings(report)[0].startswith("db is down: ")
+
+
 def test_a_partition_takes_down_only_the_side_without_the_root():
     cut = {"at": 2, "for": 6, "cut": ["a", "rest"]}
     report = simulate(scenario({"api": ["auth"], "auth": ["db"]}, cut, db={"peers": "c"}))

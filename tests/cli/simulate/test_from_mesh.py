@@ -466,7 +466,7 @@ def test_the_zone_at_the_end_of_a_chain_is_found_from_the_tags_of_a_running_mesh
     assert "api: it needs auth, which needs kafka" in found.out
 
 
-def test_a_tag_names_a_service_in_the_namespace_of_its_caller(described):
+def test_a_tag_names_a_service_in_the_namespace_of_its_caller(described, tmp_path):
     def service(*tags):
         return {"instances": [make_instance(tags=[tag]).to_json() | {"owner": "a"} for tag in tags]}
 
@@ -492,6 +492,10 @@ def test_a_tag_names_a_service_in_the_namespace_of_its_caller(described):
     }
     for unknown in ("shop calls ''", "shop calls 'sick'", "staging/api calls 'staging/shop'"):
         assert unknown in scenario.left_out
+    # That sentence names only the first three.
+    written = (tmp_path / "mine.toml").read_text()
+    assert "# Left out of its needs, since this file lacks them: '', 'sick'\n" in written
+    assert "since this file lacks them: 'staging/shop', 'staging/xxx" in written
 
 
 def test_another_region_gets_what_its_services_need_but_may_not_export(tmp_path):

@@ -23,7 +23,7 @@ from real.ports import free_port
 from real.processes import eventually
 
 from benchmarks.support.options import argument_parser
-from benchmarks.support.processes import memory
+from benchmarks.support.processes import clean_up_at_sigterm, memory
 from benchmarks.support.report import say
 from gossamer import PeerConfig, ThreadedPeer, run_in_thread
 from gossamer.peers import format_address
@@ -115,6 +115,7 @@ def main() -> None:
     parser = argument_parser(__doc__)
     parser.add_argument("--replacements", type=int, nargs="+", default=[2000, 12_000])
     counts = parser.parse_args().replacements
+    clean_up_at_sigterm()
     config = PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0")
     with run_in_thread(config) as peer, ExitStack() as stack:
         for number in range(INSTANCES):

@@ -1,7 +1,8 @@
-"""The applications of the Kubernetes guide and their `startupProbe`, as printed, under uvicorn."""
+"""The applications of the Kubernetes guide and their `startupProbe`, under real servers."""
 
 import os
 import signal
+import socket
 import subprocess
 import sys
 from contextlib import contextmanager
@@ -43,15 +44,28 @@ def watch():
 
 threading.Thread(target=watch, daemon=True).start()
 """
+NOTE_OF_SETTINGS = """
+import contextlib, os, pathlib
+
+@contextlib.asynccontextmanager
+async def note(app):
+    pathlib.Path(f"worker-{os.getpid()}").write_text(" ".join(app.state.peer.config.fronts))
+    yield
+"""
+SERVERS = {
+    "uvicorn": CONTAINER["command"],
+    "gunicorn": ["gunicorn", "payments:app", "--worker-class=uvicorn.workers.UvicornWorker"],
+}
 
 
 @contextmanager
-def pod(directory, source, *, route=None, workers=1, **variables):
+def pod(directory, source, *, route=None, server="uvicorn", workers=1, **variables):
     """Run an application, and yield a function that returns the status of the probe."""
-    port, probes = free_port(), free_address()
+    port, probes = free_port(), variables.get("GOSSAMER_PROBES") or free_address()
     (directory / "payments.py").write_text(source.replace("8000", str(port)))
     own = {"GOSSAMER_BIND": "127.0.0.1:0", "GOSSAMER_PROBES": probes, "UVICORN_PORT": str(port)}
-    command = [word.replace("0.0.0.0", "127.0.0.1") for word in CONTAINER["command"]]
+    own |= {"GUNICORN_CMD_ARGS": f"--bind=127.0.0.1:{port}", "XDG_RUNTIME_DIR": str(directory)}
+    command = [word.replace("0.0.0.0", "127.0.0.1") for word in SERVERS[server]]
     url = f"http://127.0.0.1:{port}{route}" if route else f"http://{probes}{PROBE['path']}"
 
     def probe():
@@ -93,6 +107,21 @@ def test_the_probe_passes_once_the_server_is_listed_and_keeps_passing(tmp_path, 
         gossamer("drain", "payments", *seed.lookup("payments"), http=seed.http)
         eventually(lambda: not seed.lookup("payments"), LIMIT)
         throughout(lambda: probe() == 200, 1)
+
+
+@pytest.mark.parametrize("server", SERVERS)
+def test_workers_keep_their_settings_and_take_the_port_once_it_is_free(tmp_path, seed, server):
+    source = NOTE_OF_SETTINGS + EMBEDDED.replace("port=8000", "port=8000, inner=note")
+
+    def fronts():
+        return [each.read_text() for each in tmp_path.glob("worker-*")]
+
+    with socket.create_server(("127.0.0.1", 0)) as sibling:
+        address = "{}:{}".format(*sibling.getsockname())
+        with pod(tmp_path, source, server=server, workers=2, GOSSAMER_PROBES=address) as probe:
+            eventually(lambda: fronts() == ["probes", "probes"], LIMIT)
+            sibling.close()
+            eventually(lambda: probe() == 200, LIMIT)
 
 
 # Without the guide's long wait, the peer founds a mesh of its own, and lists the server there.

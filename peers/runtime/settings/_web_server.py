@@ -16,6 +16,8 @@ class WebServer(NamedTuple):
     """Whether it lacks the server's disk for now; it then refuses writes that must be durable."""
     expects_helper: bool = False
     """Whether a helper is about to register the server at this peer."""
+    shares_probes: bool = False
+    """Whether another worker may have the port `probes`; this one takes it once it is free."""
 
 
 NO_SERVER = WebServer(0)

@@ -251,6 +251,22 @@ async def test_a_killed_pod_is_deregistered(is_moved, dies_first, open_site, aut
         await until(lambda: not site.instances(), 120)
 
 
+@pytest.mark.parametrize("number", [1, 2])
+async def test_a_peer_that_restarts_while_cut_off_deregisters_no_healthy_pod(
+    number, open_site, autojump_clock
+):
+    async with open_site() as site:
+        await site.register(1, web(DeregisterCriticalServiceAfter="1m"))
+        others = [f"10.0.0.{each}" for each in site.peers if each != number]
+        with site.town.network.fabric.cut([f"10.0.0.{number}"], [*others, POD]):
+            await site.stop(number)
+            with suppress(trio.TooSlowError):  # it cannot join
+                await site.start(number)
+            await trio.sleep(400)
+        await trio.sleep(60)
+        assert site.statuses() == {POD: "UP"}
+
+
 async def test_maintenance_works_at_any_central_peer_and_outlives_it(open_site, autojump_clock):
     async with open_site(*["central"] * 4) as site:
         await site.register(1, web())

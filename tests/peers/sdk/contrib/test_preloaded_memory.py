@@ -13,11 +13,7 @@ from real.ports import free_port
 from real.processes import eventually
 from real.web_servers import servers_in
 
-pytestmark = [
-    pytest.mark.extras,
-    pytest.mark.processes,
-    pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc"),
-]
+pytestmark = [pytest.mark.extras, pytest.mark.processes]
 
 _APPLICATION = """
 import gc, psutil
@@ -41,6 +37,7 @@ _SERVERS = {
 }
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc")
 @pytest.mark.parametrize("server", _SERVERS)
 def test_a_full_collection_in_a_worker_copies_no_pages_of_the_master(tmp_path, server):
     pytest.importorskip("pyuwsgi" if server == "uwsgi" else server)

@@ -28,9 +28,9 @@ _ACCUSERS = 64
 _PROBE_WINDOW = 0.4
 # Seconds from the end of a lifeline to its initiator's probe: gossip/membership/_lifelines.py.
 _INITIATOR_WAITS = 0.05
-# Times that a process wakes until a kill is proven: the stream's end, the timer, two refusals, the
-# relay's request and refusal, and its report.
-_EVIDENCE_HOPS = 7
+# Times that a process wakes until a kill is proven: the stream's end, the timer, the refusal, the
+# relay's request and refusal, and its report. The prober's stream is refused meanwhile.
+_EVIDENCE_HOPS = 6
 _FREE = Costs()
 
 
@@ -77,11 +77,13 @@ def detect(
             ends, watchers = _lifeline_probes(rng, journey, victim, living)
             starts, probers = np.concatenate((ends, starts)), np.concatenate((watchers, probers))
         proven = starts + _seconds_to_evidence(rng, config, journey, victim, probers, observers)
-        if (first := float(proven.min())) < inf:
+        if (decided := float(proven.min())) < inf:
             origin = int(probers[proven.argmin()])
-            first += _EVIDENCE_HOPS * (costs.wake + costs.received + costs.sent)
-            last = first + _seconds_to_all(rng, config, costs, journey, victim, origin, living)
-            return CrashTimes(suspected=inf, first=first, everybody=last)
+            decided += _EVIDENCE_HOPS * (costs.wake + costs.received + costs.sent)
+            deaths = decided + _seconds_to_each(rng, config, costs, journey, victim, origin, living)
+            return CrashTimes(
+                suspected=inf, first=float(deaths.min()), everybody=float(deaths.max())
+            )
     urgent = crowd < _URGENT or rng.random() * crowd < _URGENT
     rule = membership_rule(config, n, urgent=urgent)
     suspected = spread(rng, rule, journey, int(accusers[0]), reached=living, n=n).times
@@ -132,7 +134,7 @@ def _seconds_to_evidence(
     return round_trip(probers, host) + confirmed
 
 
-def _seconds_to_all(
+def _seconds_to_each(
     rng: np.random.Generator,
     config: GossipConfig,
     costs: Costs,
@@ -140,13 +142,13 @@ def _seconds_to_all(
     victim: int,
     origin: int,
     living: NDArray[np.bool_],
-) -> float:
-    """Return how long a death on evidence spreads; its tree leaves the victim out."""
+) -> Seconds:
+    """Return when each living peer has applied a death on evidence; its tree omits the victim."""
     ring = np.delete(np.arange(len(living), dtype=np.int64), victim)
     rule = replace(membership_rule(config, len(ring)), costs=costs)
     place = origin - (origin > victim)
     wave = spread(rng, rule, journey.among(ring), place, reached=living[ring], n=len(ring))
-    return float(wave.times[living[ring]].max())
+    return wave.times[living[ring]]
 
 
 def _scheduled_accusations(

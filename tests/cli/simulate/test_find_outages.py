@@ -245,7 +245,8 @@ def test_leases_and_seeds_that_depend_on_one_peer_are_named():
 
 @pytest.mark.long
 def test_the_worst_share_of_failed_calls_is_shown_and_can_be_limited():
-    mesh = REDUNDANT.replace('"db" }]', '"db", retries = 0, timeout = 1 }]')
+    # A caller that follows the mesh at once fails so few calls that a run may have none.
+    mesh = REDUNDANT.replace('"db" }]', '"db", retries = 0, timeout = 1, refresh = 10 }]')
     report = search(mesh)
     worst = report.as_json()["worst_failed"]
     assert report.passed

@@ -156,9 +156,9 @@ def main() -> None:
     )
     for name in given.ways:
         times = measure(WAYS[name], given.kills)
-        log(f"{name}, in ms: {' '.join(f'{1000 * each:.0f}' for each in times)}")
+        log(f"{name}, in ms: {' '.join(f'{1000 * seconds:.0f}' for seconds in times)}")
         figures = f"{1000 * median(times):,.0f} ms | {1000 * max(times):,.0f} ms"
-        in_time = sum(each <= GOAL for each in times)
+        in_time = sum(seconds <= GOAL for seconds in times)
         say(f"| {WAYS[name].label} | {figures} | {in_time} of {len(times)} |")
 
 

@@ -107,7 +107,7 @@ def server_memory(directory: Path) -> float:
 def print_row(title: str, directories: list[Path]) -> None:
     """Print the memory of each server, once it has settled."""
     time.sleep(SETTLING_TIME)
-    say(f"| {title} | {' | '.join(f'{server_memory(each):.0f} MiB' for each in directories)} |")
+    say(f"| {title} | {' | '.join(f'{server_memory(path):.0f} MiB' for path in directories)} |")
 
 
 def main() -> None:

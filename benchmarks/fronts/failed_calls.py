@@ -245,7 +245,9 @@ def report(runs: dict[str, list[dict[str, int]]], faults: list[str]) -> None:
     say(f"| fault | {' | '.join(runs)} |\n|{'---|' * (len(runs) + 1)}")
     rows = {fault: [fault] for fault in faults} | {"all faults": faults, _NO_FAULT: [_NO_FAULT]}
     for label, summed in rows.items():
-        cells = [[sum(run[fault] for fault in summed) for run in each] for each in runs.values()]
+        cells = [
+            [sum(run[fault] for fault in summed) for run in column] for column in runs.values()
+        ]
         texts = [f"{median(counts):g} ({', '.join(map(str, counts))})" for counts in cells]
         say(f"| {label} | {' | '.join(texts)} |")
 

@@ -54,7 +54,8 @@ def main() -> None:
     say(f"| fault | {' | '.join(_REFRESH)} |\n|{'---|' * (len(_REFRESH) + 1)}")
     for fault in FAULTS:
         cells = [
-            [count_failures(fault, each, seed) for seed in seeds] for each in _REFRESH.values()
+            [count_failures(fault, refresh, seed) for seed in seeds]
+            for refresh in _REFRESH.values()
         ]
         texts = [f"{median(counts):g} ({min(counts)} to {max(counts)})" for counts in cells]
         say(f"| {fault} | {' | '.join(texts)} |")

@@ -27,7 +27,7 @@ _REASONS = frozendict({SUSPECT: "suspect", FAILING: "failing", UNVERIFIED: "unve
 
 def canary_of(rules: Iterable[Traffic | None]) -> Canary | None:
     """Return the canary in the rules of a service, or the first in those of its spellings."""
-    return next((each.canary for each in rules if each is not None and each.canary), None)
+    return next((rule.canary for rule in rules if rule is not None and rule.canary), None)
 
 
 def may_have_last_resorts(instances: Iterable[Instance], canary: Canary | None) -> bool:

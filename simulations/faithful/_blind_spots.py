@@ -42,7 +42,9 @@ def _kinds_of_callers(callers: Sequence[ServiceCaller]) -> list[str]:
         who = "callers"
         if len(kinds) > 1:
             services = dict.fromkeys(caller.service for caller in alike)
-            are_all = all(each.refresh == refresh for each in callers if each.service in services)
+            are_all = all(
+                other.refresh == refresh for other in callers if other.service in services
+            )
             who = f"{'' if are_all else 'some '}callers of {listed(list(services))}"
         clients = list(dict.fromkeys(map(_client, alike)))
         settings = f" with {clients[0]}" if len(clients) == 1 else ", with their own settings"

@@ -88,9 +88,9 @@ class Needs:
         world, truth, peer = self._world, self._world.truth, provider.renewed_at
         if world.is_ready(peer) and world.connects(provider.place, peer):
             own = world.states[peer].registry.lookup(service)
-            yield from (truth.latest(service, each.id) for each in world.to_call(peer, own))
+            yield from (truth.latest(service, instance.id) for instance in world.to_call(peer, own))
             for lookup in world.for_retry(peer, service):
-                yield from (truth.latest(service, each.id) for each in lookup)
+                yield from (truth.latest(service, instance.id) for instance in lookup)
             return
         # A program without a peer goes on with its last result, which is taken to be complete.
         meshes = world.reach.meshes

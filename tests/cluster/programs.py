@@ -68,12 +68,12 @@ def create_key():
 def call(service):
     if service == "stock":
         status, text, _ = request("GET", "/v1/health/service/stock?passing", at=_CENTRAL)
-        entries = [each["Service"] for each in json.loads(text)] if status == 200 else []
-        addresses = [(each["Address"], each["Port"]) for each in entries]
+        entries = [entry["Service"] for entry in json.loads(text)] if status == 200 else []
+        addresses = [(entry["Address"], entry["Port"]) for entry in entries]
     else:
         status, text, _ = request("GET", f"/v1/services/{service}")
         instances = json.loads(text).get("instances", ())
-        addresses = [(each["address"], each["port"]) for each in instances]
+        addresses = [(instance["address"], instance["port"]) for instance in instances]
     if not addresses:
         return f"no-instance-{status}", False, False
     status, _, _ = request("GET", "/openapi.json", at=random.choice(addresses))
@@ -142,7 +142,7 @@ def main(program, *services):
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
     start(http.server.ThreadingHTTPServer(("", PORT), Handler).serve_forever)
     if program == "orders":
-        start(repeat, {each.__name__: each for each in (read_key, replace_key, create_key)}, 0.5)
+        start(repeat, {step.__name__: step for step in (read_key, replace_key, create_key)}, 0.5)
         start(repeat, {"look_up": look_up}, 0.25)
     elif program == "call":
         start(repeat, {service: partial(call, service) for service in services}, 0.1)

@@ -124,7 +124,7 @@ class ThreeNodes(Story):
         apply(*deployments)
 
         def are_refused():
-            new = [each for each in pods(selector) if each["metadata"]["name"] not in known]
+            new = [pod for pod in pods(selector) if pod["metadata"]["name"] not in known]
             return len(new) >= len(names) and all(map(_serves_and_is_probed, new))
 
         wait_for(f"with {title}, the probes fail", are_refused, 120)
@@ -192,7 +192,10 @@ class ThreeNodes(Story):
         """Return a node whose seed owns another node's instance of `stock`, and that node."""
         seeds = {f"gossamer-{number}": node for number, node in enumerate(self._nodes)}
         for _ in range(10):
-            owners = {each["address"]: each["owner"] for each in _lookup("stock", self._nodes[0])}
+            owners = {
+                instance["address"]: instance["owner"]
+                for instance in _lookup("stock", self._nodes[0])
+            }
             for host in self._nodes:
                 node = seeds.get(owners[_address("stock", host)], host)
                 if node is not host:
@@ -223,7 +226,7 @@ class ThreeNodes(Story):
         def watch():
             while not ended.wait(0.5):
                 for peer, service in ((peer, service) for peer in peers for service in kept):
-                    listed = {each["address"] for each in _lookup_at(peer, service)}
+                    listed = {instance["address"] for instance in _lookup_at(peer, service)}
                     if missing := kept[service] - listed:
                         when = time.strftime("%H:%M:%S")
                         self._violations.append(f"{when}: {peer} lacks {missing} of {service}")
@@ -318,11 +321,11 @@ def _address(app, node):
 
 
 def _names(found):
-    return {each["metadata"]["name"] for each in found}
+    return {pod["metadata"]["name"] for pod in found}
 
 
 def _is_ready(found):
-    return any(each["ready"] for each in found["status"].get("containerStatuses", ()))
+    return any(container["ready"] for container in found["status"].get("containerStatuses", ()))
 
 
 def _serves_and_is_probed(found):
@@ -371,19 +374,24 @@ def _lookup(service, node):
 
 
 def _addresses(service, node):
-    return sorted(each["address"] for each in _lookup(service, node))
+    return sorted(instance["address"] for instance in _lookup(service, node))
 
 
 def _listed_on(lost, node):
     """Return the addresses of a lost node that another node's peer lists."""
-    return [each for service in _SERVICES for each in _addresses(service, node) if lost.has(each)]
+    return [
+        address
+        for service in _SERVICES
+        for address in _addresses(service, node)
+        if lost.has(address)
+    ]
 
 
 def _are_dead(lost, node):
     """Return whether a node's peer knows no living member on a lost node."""
     members = json.loads(_request(f"http://{_address('gossamer-node', node)}:8761/v1/members"))
-    living = (each for each in members["members"] if each["status"] in ("alive", "suspect"))
-    return not any(lost.has(each["address"].partition(":")[0]) for each in living)
+    living = (member for member in members["members"] if member["status"] in ("alive", "suspect"))
+    return not any(lost.has(member["address"].partition(":")[0]) for member in living)
 
 
 def _stock_id(node):

@@ -114,7 +114,7 @@ def test_workers_keep_their_settings_and_take_the_port_once_it_is_free(tmp_path,
     source = NOTE_OF_SETTINGS + EMBEDDED.replace("port=8000", "port=8000, inner=note")
 
     def fronts():
-        return [each.read_text() for each in tmp_path.glob("worker-*")]
+        return [file.read_text() for file in tmp_path.glob("worker-*")]
 
     with socket.create_server(("127.0.0.1", 0)) as sibling:
         address = "{}:{}".format(*sibling.getsockname())

@@ -67,7 +67,7 @@ def test_the_operator_sees_a_forgotten_client_before_revoking(tmp_path, monkeypa
 
         def lookups_succeed():
             try:
-                return all(each.lookup("orders") for each in (program, client, *forgotten))
+                return all(caller.lookup("orders") for caller in (program, client, *forgotten))
             except Exception:  # noqa: BLE001 - `meanwhile` reports it
                 return False
 

@@ -107,7 +107,7 @@ def nearest_first(
 ) -> bytes:
     """Return the body of an answer in the order of the present estimates, with each one's `rtt`."""
     pieces = answer.pieces
-    listed = [each for each, _ in pieces.values()]
+    listed = [instance for instance, _ in pieces.values()]
     ranked = catalog.distances().rank(listed, found.filter.near, canary)
     instances = [
         b'%b,"rtt":%b}' % (pieces[id(each)][1][:-1], encode_json(_show(rtt)))

@@ -85,7 +85,7 @@ def write_portable(
 
 def is_written_as(plans: Sequence[CheckPlan], text: str, options: str) -> bool:
     """Whether `write_portable` made these texts of these checks."""
-    can_move = all(type(_plain(each.check)) in _KINDS.values() for each in plans)
+    can_move = all(type(_plain(plan.check)) in _KINDS.values() for plan in plans)
     return can_move and (_document(plans), _options(plans)) == (text, options)
 
 
@@ -96,7 +96,7 @@ def read_portable(
     try:
         plans = [_read(*each) for each in json.loads(text)[:CHECK_COUNT]]
         by_name = json.loads(options or "{}")
-        plans = [_with_options(each, by_name.get(each.name, ())) for each in plans]
+        plans = [_with_options(plan, by_name.get(plan.name, ())) for plan in plans]
     except BadInput:
         raise
     except ValueError, TypeError, LookupError, AttributeError, RecursionError:
@@ -190,8 +190,8 @@ def _document(plans: Sequence[CheckPlan]) -> str:
 # The names of each check's options, by the name of the check. Unknown ones are ignored.
 def _options(plans: Sequence[CheckPlan]) -> str:
     written = {
-        each.name: ["consul"] * each.consul + ["redirects"] * isinstance(each.check, ExtendedCheck)
-        for each in plans
+        plan.name: ["consul"] * plan.consul + ["redirects"] * isinstance(plan.check, ExtendedCheck)
+        for plan in plans
     }
     return json.dumps(written, separators=(",", ":")) if any(written.values()) else ""
 
@@ -208,7 +208,9 @@ _USUAL = CheckPlan(check=TcpCheck())
 
 def _changed(given: Any, usual: CheckAddress | CheckPlan, *without: str) -> dict[str, object]:
     values = {
-        each.name: getattr(given, each.name) for each in fields(given) if each.name not in without
+        option.name: getattr(given, option.name)
+        for option in fields(given)
+        if option.name not in without
     }
     return {name: value for name, value in values.items() if value != getattr(usual, name)}
 

@@ -190,13 +190,13 @@ class Saving:
     def _note_holders(self, names: Iterable[str], wanted: int) -> None:
         """Note that these members have so many lasting changes."""
         gossip, saves = self._gossip, self._saving_holders()
-        if any(saves(each, gossip) for each in map(gossip.members.get, names) if each):
+        if any(saves(member, gossip) for member in map(gossip.members.get, names) if member):
             self._saved = max(self._saved, wanted)
 
     def _others(self, among: Holders | None) -> int:
         """Count the other living members, up to `_HEIRS`."""
         gossip = self._gossip
-        found = (1 for each in gossip.living_members() if among is None or among(each, gossip))
+        found = (1 for member in gossip.living_members() if among is None or among(member, gossip))
         return sum(islice(found, _HEIRS))
 
     async def _copy(self, peers: int, among: Holders | None, *, stored: bool = False) -> None:

@@ -37,12 +37,12 @@ class HeldPort:
         if descriptor is None:
             self.release()
         else:
-            self._held = {each: min(at, now + _OVERLAP) for each, at in self._held.items()}
+            self._held = {held: min(at, now + _OVERLAP) for held, at in self._held.items()}
             self._held[descriptor] = inf
 
     def release(self, now: float = inf) -> None:
         """Close the descriptors that are due; by default, all."""
-        for descriptor in [each for each, at in self._held.items() if at <= now]:
+        for descriptor in [held for held, at in self._held.items() if at <= now]:
             del self._held[descriptor]
             os.close(descriptor)
 

@@ -390,7 +390,7 @@ class Keyspace:
 
         They are no writes of their keys, so no record has them, and no other peer gets them.
         """
-        previews = {key: each for key, each in writes.items() if shown((each,), time_ms)}
+        previews = {key: write for key, write in writes.items() if shown((write,), time_ms)}
         before, self._shown.previews = self._shown.previews, previews
         for key in before | previews:
             self.update(key, time_ms)
@@ -485,7 +485,7 @@ class Keyspace:
         if self.hidden_groups and self.is_pending(key):
             return
         preview = self._shown.previews.get(key)
-        if preview is not None and all(each.id < preview.id for each in self.history(key)):
+        if preview is not None and all(write.id < preview.id for write in self.history(key)):
             write = preview
         if write is not None and not self._ephemeral.shows(write):
             write = None

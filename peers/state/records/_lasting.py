@@ -66,7 +66,7 @@ def is_outside_server(member: Member, writer: Writer) -> bool:
 
 
 def _is_on_other_host(member: Member, writer: Writer) -> bool:
-    own_hosts = {each[0] for each in (writer.address, writer.second) if each}
+    own_hosts = {address[0] for address in (writer.address, writer.second) if address}
     # This is the address in a version of IP that both have.
     return member.address[0] not in own_hosts and is_outside_server(member, writer)
 

@@ -230,10 +230,10 @@ def sync_directory(directory: Path) -> None:
 
 def make_directory(path: Path, mode: int = 0o777) -> None:
     """Create a directory and its parents if they are missing, so that they outlast a power cut."""
-    missing = [each for each in (path, *path.parents) if not each.exists()]
+    missing = [folder for folder in (path, *path.parents) if not folder.exists()]
     path.mkdir(mode, parents=True, exist_ok=True)
-    for each in missing:
-        sync_directory(each.parent)
+    for folder in missing:
+        sync_directory(folder.parent)
 
 
 @frozen

@@ -30,7 +30,7 @@ while sys.stdin.readline():
 def test_an_instance_is_down_while_its_port_is_closed(has_own_peer, tmp_path):
     def statuses():
         found = seed.ask("GET", "/v1/services/web?all=true")[1].get("instances", ())
-        return [(each["status"], each.get("output") or "") for each in found]
+        return [(instance["status"], instance.get("output") or "") for instance in found]
 
     port = free_port()
     with peers_in(tmp_path) as peers, ExitStack() as stack:

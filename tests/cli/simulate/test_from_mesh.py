@@ -512,5 +512,7 @@ def test_another_region_gets_what_its_services_need_but_may_not_export(tmp_path)
             Service("batch", at(a=1), needs=["db"]),
         ],
     )
-    remote = {each.name: each.instances for each in scenario.services if each.peers == ("us",)}
+    remote = {
+        service.name: service.instances for service in scenario.services if service.peers == ("us",)
+    }
     assert remote == {"api": 2, "auth": 1, "db": 1}

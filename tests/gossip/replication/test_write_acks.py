@@ -186,7 +186,7 @@ def test_callers_that_share_a_request_count_once_for_the_limit():
     receipts = [bench.core.confirm(1, bench.now) for _ in range(1500)]
     [asked, _] = bench.sent(ReceiptRequest)
     bench.hear(_name(bench, asked.address), ReceiptReply(asked.told(ReceiptRequest).sequence))
-    assert all(each.complete and not each.cancelled for each in receipts)
+    assert all(receipt.complete and not receipt.cancelled for receipt in receipts)
 
 
 def test_only_eligible_members_are_asked():

@@ -60,8 +60,8 @@ def test_its_list_omits_a_silent_host_long_before_that_is_declared_dead():
     log = EventLog()
     report = run({"at": 1, "cut": ["p1", "rest"]}, refresh=0, log=log)
 
-    seen = (each for each in log if each["kind"] == "member" and each["peer"] == "p0")
-    times = {each["status"]: each["time"] for each in seen if each["member"] == "p1"}
+    seen = (event for event in log if event["kind"] == "member" and event["peer"] == "p0")
+    times = {event["status"]: event["time"] for event in seen if event["member"] == "p1"}
     assert failing_seconds(report)[1] < times["suspect"] + 1 < times["dead"]
 
 

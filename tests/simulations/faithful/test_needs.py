@@ -60,7 +60,9 @@ def test_a_root_with_callers_of_its_own_is_told_once():
 def test_a_direct_need_is_named_before_a_detour_to_the_same_root():
     needs = {"auth": ["db"], "api": ["auth", "db"]}
     document = scenario(needs, ZONE_DIES, called=("auth", "api"), db={"peers": "c"})
-    causes = {each.cause for row in simulate(document).reach for each in row.impacts if each.root}
+    causes = {
+        impact.cause for row in simulate(document).reach for impact in row.impacts if impact.root
+    }
     assert causes == {"it needs db"}
 
 

@@ -19,8 +19,8 @@ def run(*events, peers=5, seconds=25, log=None, **tables):
 
 
 def deaths(log, since=0.0):
-    dead = [each for each in log if each["kind"] == "member" and each["status"] == "dead"]
-    return [each["time"] - since for each in dead if each["time"] > since]
+    dead = [event for event in log if event["kind"] == "member" and event["status"] == "dead"]
+    return [event["time"] - since for event in dead if event["time"] > since]
 
 
 def test_the_detection_of_crashes_and_the_return_of_hosts_have_a_time_each():

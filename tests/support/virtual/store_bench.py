@@ -137,4 +137,4 @@ class StoreBench:
 
     @property
     def reason(self) -> str | None:
-        return " ".join(each.code for each in self.core.doubts) or None
+        return " ".join(doubt.code for doubt in self.core.doubts) or None

@@ -72,18 +72,18 @@ class CentralServices:
         while self._changes is not None and (service := self._changes.take()) is not None:
             self._read(service)
         found = (
-            self._nodes.find_instance(service, each)
+            self._nodes.find_instance(service, instance_id)
             for service, ids in self._ids.items()
             if key in ids and split_name(service)[0] == namespace
-            for each in ids[key]
+            for instance_id in ids[key]
         )
-        return [each for each in found if each is not None]
+        return [instance for instance in found if instance is not None]
 
     def _read(self, service: str) -> None:
         self._ids.pop(service, None)
-        for each in self._registry.peek(service, holding='"peer":'):
-            if self._nodes.is_readable(each) and is_central(each):
+        for instance in self._registry.peek(service, holding='"peer":'):
+            if self._nodes.is_readable(instance) and is_central(instance):
                 ids = self._ids.setdefault(service, defaultdict(list))
-                ids["service", service_id(each)].append(each.id)
-                for check in each.checks:
-                    ids["check", check_id(check.name, each)].append(each.id)
+                ids["service", service_id(instance)].append(instance.id)
+                for check in instance.checks:
+                    ids["check", check_id(check.name, instance)].append(instance.id)

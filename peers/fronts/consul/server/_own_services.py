@@ -115,12 +115,12 @@ class OwnServices:
 
     def make_permanent(self) -> Iterator[None]:
         """Let the services from before this peer became central outlive it too, in steps."""
-        for each in self._registry.own("http"):
-            is_shown = self._nodes.find_instance(each.service, each.id) == each
-            is_own = is_shown and not each.permanent and self._nodes.is_own(each)
-            sent = self.sent_for(each) if is_own else None
+        for instance in self._registry.own("http"):
+            is_shown = self._nodes.find_instance(instance.service, instance.id) == instance
+            is_own = is_shown and not instance.permanent and self._nodes.is_own(instance)
+            sent = self.sent_for(instance) if is_own else None
             if sent is not None and self._central.register(self._registry, sent, warns=True):
-                self._exposed.pop((each.service, each.id), None)
+                self._exposed.pop((instance.service, instance.id), None)
             yield
 
     def is_exposed(self, service: str, id: str) -> bool:
@@ -229,7 +229,7 @@ class OwnServices:
         moving = self._central.register(catalog, sent, warns=found.permanent)
         left, _ = moving or catalog.register_or_replace(sent.registration)
         self._sent.keep((found.service, found.id), sent)
-        self._ids.keep(left, (each.id for each in rest))
+        self._ids.keep(left, (remaining.id for remaining in rest))
         if left.own_status != "UP" and all(e.status in {"passing", "warning"} for e in left.checks):
             catalog.report(left.service, left.id, "UP")  # only this check kept it from that
 
@@ -244,8 +244,13 @@ class OwnServices:
             del kept["peer"]
         said = kept.pop("checks", {})
         checks = tuple(
-            SentCheck(check_id(each["name"], instance), each, None, said.get(each["name"], {}))
-            for each in self._registry._check_definitions(instance)
+            SentCheck(
+                check_id(definition["name"], instance),
+                definition,
+                None,
+                said.get(definition["name"], {}),
+            )
+            for definition in self._registry._check_definitions(instance)
         )
         if instance.checks and not checks:
             return None

@@ -279,7 +279,7 @@ class SelfPreservation:
             missing = replay._missing[each.name]
             missing.address, missing.kept = each.address, False
             self._add(each.name, missing)
-        seats = count_seats(PeerSet((each.name, each.about.server) for each in lost))
+        seats = count_seats(PeerSet((member.name, member.about.server) for member in lost))
         self._threshold = self._threshold or min(replay._threshold, seats)
         return [each.name for each in lost]
 
@@ -478,20 +478,23 @@ class SelfPreservation:
     def _judge_zones(self, now: float) -> None:
         config = self._config
         silent: dict[str, dict[str, _MissingPeer]] = {}
-        for name, each in self._missing.items():
-            if each.zone and not each.accepted and (each.recent or now < each.with_zone_until):
-                silent.setdefault(each.zone, {})[name] = each
+        for name, missing in self._missing.items():
+            is_current = missing.recent or now < missing.with_zone_until
+            if missing.zone and not missing.accepted and is_current:
+                silent.setdefault(missing.zone, {})[name] = missing
         self._zones = {zone: self._places.best_in(zone) for zone in silent}
         for zone, peers in silent.items():
             is_lost = self._zones[zone] is Status.DEAD and count_seats(_peer_set(peers)) > 1
-            for each in peers.values():
+            for missing in peers.values():
                 if is_lost:
-                    each.with_zone_until = each.at + config.preserve_for
+                    missing.with_zone_until = missing.at + config.preserve_for
                 elif self._zones[zone] is Status.ALIVE:
-                    each.with_zone_until = min(each.with_zone_until, now + config.preserve_settle)
+                    missing.with_zone_until = min(
+                        missing.with_zone_until, now + config.preserve_settle
+                    )
 
     def _recount(self) -> None:
-        recent = {name: each for name, each in self._missing.items() if each.recent}
+        recent = {name: missing for name, missing in self._missing.items() if missing.recent}
         self._seats.recent = _peer_set(recent)
         self._seats.counted = _peer_set({name: x for name, x in recent.items() if not x.accepted})
 
@@ -529,10 +532,10 @@ class SelfPreservation:
         elif self._enough_since == inf:
             self._enough_since = now
         elif now >= self._enough_since + self._config.preserve_settle:
-            for name, each in confirmed.items():
-                each.confirmed = False
-                each.accepted = now >= each.held_until
-                if each.accepted:
+            for name, missing in confirmed.items():
+                missing.confirmed = False
+                missing.accepted = now >= missing.held_until
+                if missing.accepted:
                     seats.counted.pop(name)
             seats.confirmed = PeerSet()
             self._threshold = 0
@@ -557,7 +560,7 @@ class SelfPreservation:
 
 
 def _peer_set(peers: dict[str, _MissingPeer]) -> PeerSet:
-    return PeerSet((name, each.server) for name, each in peers.items())
+    return PeerSet((name, missing.server) for name, missing in peers.items())
 
 
 def accepted_name(service: str) -> str:

@@ -53,7 +53,7 @@ class Site:
 
     async def cut_power(self, host):
         """Switch a host off at this instant, and start it again."""
-        indexes = [index for index, each in enumerate(self.hosts) if each == host]
+        indexes = [index for index, candidate in enumerate(self.hosts) if candidate == host]
         self.town.network.fabric.power_off(host)
         for index in indexes:
             self.disks[index].cut_power()

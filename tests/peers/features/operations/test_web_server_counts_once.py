@@ -54,7 +54,9 @@ async def test_two_hosts_of_five_are_a_mass_failure_beside_many_workers(autojump
         peers, [server] = await start_hosts(town, plain=4, workers=8)
         await lose(town, peers[0], peers[2:])
         for observer in peers[0], server.workers[0]:
-            verified = {each.id: each.verified for each in observer.lookup("orders", all=True)}
+            verified = {
+                instance.id: instance.verified for instance in observer.lookup("orders", all=True)
+            }
             assert verified == {"p1": True, "p2": True, "p3": False, "p4": False}
 
 
@@ -74,7 +76,7 @@ async def test_all_is_well_once_everything_runs_again(tmp_path, autojump_clock):
         [seed, *_], _ = await start_hosts(town, plain=3, workers=1, data_dir=tmp_path, life=1)
         await trio.sleep(31)
         assert marks(seed) == set()
-        assert {each.status for each in seed.members()} == {"alive"}
+        assert {member.status for member in seed.members()} == {"alive"}
 
 
 async def test_a_restored_peer_that_misses_two_hosts_keeps_their_records(tmp_path, autojump_clock):

@@ -114,10 +114,10 @@ class Site:
     def statuses(self):
         """Return the status at each address, on which all peers must agree."""
         first, *others = (
-            sorted((each.address, each.status) for each in peer.lookup("web", all=True))
+            sorted((instance.address, instance.status) for instance in peer.lookup("web", all=True))
             for peer in self.peers.values()
         )
-        assert all(each == first for each in others)
+        assert all(other == first for other in others)
         assert len(dict(first)) == len(first)
         return dict(first)
 
@@ -257,7 +257,7 @@ async def test_a_peer_that_restarts_while_cut_off_deregisters_no_healthy_pod(
 ):
     async with open_site() as site:
         await site.register(1, web(DeregisterCriticalServiceAfter="1m"))
-        others = [f"10.0.0.{each}" for each in site.peers if each != number]
+        others = [f"10.0.0.{other}" for other in site.peers if other != number]
         with site.town.network.fabric.cut([f"10.0.0.{number}"], [*others, POD]):
             await site.stop(number)
             with suppress(trio.TooSlowError):  # it cannot join
@@ -281,7 +281,7 @@ async def test_maintenance_works_at_any_central_peer_and_outlives_it(open_site, 
 async def test_single_checks_change_at_any_central_peer(open_site, autojump_clock):
     async def checks():
         found = await site.client(3).read("health/checks/web")
-        return {each["CheckID"]: each["Status"] for each in found}
+        return {check["CheckID"]: check["Status"] for check in found}
 
     async with open_site(*["central"] * 4) as site:
         await site.register(1, web(Notes="the first"))
@@ -326,8 +326,8 @@ async def test_a_service_that_cannot_move_is_logged_once(
     async with open_site("central") as site:
         for _ in range(2):
             await site.register(1, service)
-        assert [each.permanent for each in site.instances()] == [False]
-    (line,) = (each for each in caplog.messages if "depends on this peer" in each)
+        assert [instance.permanent for instance in site.instances()] == [False]
+    (line,) = (message for message in caplog.messages if "depends on this peer" in message)
     assert reason in line
     assert "secret" not in line
     assert "permanent" not in line
@@ -339,7 +339,7 @@ async def test_a_service_on_the_host_of_a_central_peer_stays_there(
 ):
     async with open_site("central") as site:
         await site.register(1, {**web("10.0.0.1"), "Address": address})
-        assert [each.permanent for each in site.instances()] == [False]
+        assert [instance.permanent for instance in site.instances()] == [False]
 
 
 async def test_a_moved_check_follows_redirects_only_at_its_own_address(open_site, autojump_clock):
@@ -405,7 +405,7 @@ async def test_a_registration_at_another_peer_continues_the_service(
         await site.change(1, "agent/service/maintenance/web-1?enable=true")
         for number in (2, 3, 2):
             await site.register(number, web())
-            assert [each.own_status for each in site.instances()] == ["UP"]
+            assert [instance.own_status for instance in site.instances()] == ["UP"]
             assert [*await site.client(number).read("agent/services")] == ["web-1"]
         assert site.statuses() == {POD: "OUT_OF_SERVICE"}
         await site.change(3, DEREGISTER)
@@ -419,7 +419,7 @@ async def test_a_new_port_replaces_the_former_one_at_all_peers(open_site, autoju
             await site.register(number, web())
         await site.register(2, {**web(), "Port": 81})
         await trio.sleep(20)
-        assert [(each.port, each.status) for each in site.instances()] == [(81, "UP")]
+        assert [(instance.port, instance.status) for instance in site.instances()] == [(81, "UP")]
 
 
 @pytest.mark.parametrize("before", ["ordinary", _RELEASED])

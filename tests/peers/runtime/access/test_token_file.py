@@ -84,7 +84,7 @@ def test_only_its_own_scope_allows_a_broadcast(
     """Tokens from before there were handlers cannot run them."""
     tokens = read_tokens(write(tmp_path / "tokens.toml", f"[anonymous]\nscopes = [{scopes}]"))
     names = ["deploy-web", "flush"]
-    assert [each for each in names if tokens.anonymous.scopes.allow("broadcast", each)] == allowed
+    assert [name for name in names if tokens.anonymous.scopes.allow("broadcast", name)] == allowed
 
 
 def allows(gatekeeper: Authenticator, secret: str) -> bool:

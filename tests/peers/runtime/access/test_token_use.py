@@ -131,7 +131,7 @@ async def test_the_fifth_denial_is_listed_with_its_cause(site, line, token, word
         assert site.info().refused == ()
         await site.ask(line, token)
     (sentence,) = site.info().refused
-    assert [each for each in words if each not in sentence] == []
+    assert [word for word in words if word not in sentence] == []
 
 
 async def test_a_dashboard_before_its_login_is_not_listed(site):

@@ -227,7 +227,7 @@ def test_offline_handles_keep_their_namespaces_at_one_peer(register_pay, monkeyp
     default = lifespan(PeerConfig(), "shop", port=1).peer
     register_pay(default)
     try:
-        assert [balanced(Balancer(each, "pay")) for each in (staging, default)] == ["s", "p"]
+        assert [balanced(Balancer(peer, "pay")) for peer in (staging, default)] == ["s", "p"]
         assert default.choose("pay").id == "p"
         assert_choose_needs_a_namespace(staging.choose)
     finally:

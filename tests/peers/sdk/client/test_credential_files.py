@@ -231,7 +231,7 @@ def test_exec_leaves_its_old_token_before_that_is_revoked(config):
             eventually(lambda: peer.lookup("web"), LIMIT)
             write("token", NEW.encode())
             eventually(is_old_one_unused, LIMIT)
-            assert [each.failing for each in peer.lookup("web")] == [False]
+            assert [instance.failing for instance in peer.lookup("web")] == [False]
 
 
 def test_a_client_may_get_its_new_token_before_the_peer(config, connect):

@@ -129,7 +129,7 @@ def start(shop, caller, server="gunicorn", workers=2, join=(), **settings):
 def keeper_port(caller):
     """Return the gossip port of the instance's owner; None while it is not listed."""
     owners = {instance.owner for instance in caller.lookup("shop")}
-    return next((each.address[1] for each in caller.members() if each.name in owners), None)
+    return next((member.address[1] for member in caller.members() if member.name in owners), None)
 
 
 def await_held_port(shop, caller):
@@ -170,7 +170,7 @@ def test_the_workers_free_the_port_if_the_next_keeper_has_no_other(shop, caller)
     start(shop, caller, workers=1, bind=f"127.0.0.1:{first}-{first + 1}")
     former = caller.find("shop", "one").owner
     shop.kill_keeper()
-    eventually(lambda: {each.owner for each in caller.lookup("shop")} - {former}, LIMIT)
+    eventually(lambda: {instance.owner for instance in caller.lookup("shop")} - {former}, LIMIT)
     assert keeper_port(caller) == first + 1
 
 

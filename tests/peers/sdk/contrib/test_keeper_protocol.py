@@ -121,7 +121,9 @@ def test_a_keeper_serves_the_workers_of_another_release(change, kind, tmp_path):
         os.kill(*map(int, keepers), signal.SIGKILL)
         eventually(lambda: [*keepers_in(tmp_path).values()] == [after], 60)
         if kind == "embedded":
-            eventually(lambda: {each.owner for each in peer.lookup("shop")} - {first.owner}, 60)
+            eventually(
+                lambda: {instance.owner for instance in peer.lookup("shop")} - {first.owner}, 60
+            )
         assert peer.wait_for("shop", timeout=60)[0].weight == 5
 
         server.terminate()

@@ -43,10 +43,12 @@ class Readers:
             found[interface] = _unless_error(reply, lambda each: each.body, b"")
 
         def in_consul_list(reply):
-            return b"".join(b64decode(each["Value"]) for each in reply.json if each["Key"] == key)
+            return b"".join(
+                b64decode(entry["Value"]) for entry in reply.json if entry["Key"] == key
+            )
 
         def in_nacos_list(reply):
-            return "".join(each["content"] for each in reply.json["pageItems"]).encode()
+            return "".join(item["content"] for item in reply.json["pageItems"]).encode()
 
         listed = await self._consul.another().get(f"kv/{PREFIX}?recurse")
         found["consul's list"] = _unless_error(listed, in_consul_list, b"")
@@ -101,32 +103,36 @@ class Readers:
 
 
 def _in_native_lookup(document):
-    return None if document["degraded"] else {each["address"] for each in document["instances"]}
+    return (
+        None
+        if document["degraded"]
+        else {instance["address"] for instance in document["instances"]}
+    )
 
 
 def _in_eureka(reply):
     applications = reply.json["applications"]["application"]
-    instances = (each for application in applications for each in application["instance"])
-    return {each["ipAddr"] for each in instances if each["status"] == "UP"}
+    instances = (instance for application in applications for instance in application["instance"])
+    return {instance["ipAddr"] for instance in instances if instance["status"] == "UP"}
 
 
 def _in_xds(reply):
     localities = (
-        each for cluster in reply.json["resources"] for each in cluster.get("endpoints", ())
+        locality for cluster in reply.json["resources"] for locality in cluster.get("endpoints", ())
     )
     return {
-        each["endpoint"]["address"]["socketAddress"]["address"]
+        endpoint["endpoint"]["address"]["socketAddress"]["address"]
         for locality in localities
-        for each in locality["lbEndpoints"]
-        if each.get("healthStatus", "HEALTHY") == "HEALTHY"
+        for endpoint in locality["lbEndpoints"]
+        if endpoint.get("healthStatus", "HEALTHY") == "HEALTHY"
     }
 
 
 _PARSERS = {
-    "consul": lambda reply: {each["Service"]["Address"] for each in reply.json},
+    "consul": lambda reply: {entry["Service"]["Address"] for entry in reply.json},
     "eureka": _in_eureka,
     "nacos": lambda reply: {
-        each["ip"] for each in reply.json["hosts"] if each["healthy"] and each["enabled"]
+        host["ip"] for host in reply.json["hosts"] if host["healthy"] and host["enabled"]
     },
     "xds": _in_xds,
 }

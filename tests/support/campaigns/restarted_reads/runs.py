@@ -56,10 +56,10 @@ class _Site:
         self._has_server = rng.random() < 0.4
         self._numbers = range(1, rng.choice((2, 3, 4, 4)))
         has_disks = len(self._numbers) == 1 or rng.random() < 0.7
-        self._disks = {each for each in self._numbers if has_disks and rng.random() < 0.7}
+        self._disks = {number for number in self._numbers if has_disks and rng.random() < 0.7}
         if has_disks and not self._disks:
             self._disks = {1}
-        retired = [f"10.0.1.{each}" for each in range(1, rng.choice((1, 1, 7)))]
+        retired = [f"10.0.1.{number}" for number in range(1, rng.choice((1, 1, 7)))]
         self._join = ["10.0.0.1", *retired]
         self._peers, self._server = {}, None
         self._values = {}
@@ -168,7 +168,10 @@ class _Site:
         may_lack_drain = not peer.config.data_dir and awaits_keys(peer.kv.reasons)
         found = await readers.addresses(service)
         if may_lack_drain:
-            found = {interface: each and each - {_DRAINED} for interface, each in found.items()}
+            found = {
+                interface: addresses and addresses - {_DRAINED}
+                for interface, addresses in found.items()
+            }
         self._judge(where, service, found, {self._services[service]})
 
     async def _create(self, peer, readers):
@@ -181,9 +184,15 @@ class _Site:
         return {"p1", f"p{min(self._disks)}"} <= living and peer.condition().joined
 
     def _judge(self, where, subject, found, expected):
-        believed = {interface: each for interface, each in found.items() if each is not None}
+        believed = {
+            interface: addresses for interface, addresses in found.items() if addresses is not None
+        }
         self.result.believed.update(believed.keys())
-        if wrong := {interface: each for interface, each in believed.items() if each != expected}:
+        if wrong := {
+            interface: addresses
+            for interface, addresses in believed.items()
+            if addresses != expected
+        }:
             self._fault(f"{where}: {subject} is {wrong}")
 
     def _fault(self, text):

@@ -4,6 +4,7 @@ Traefik avoids an instance with a check that has the id of a maintenance, and fa
 passing check. No check becomes critical, or cleanup jobs would deregister the instance.
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import product
@@ -12,6 +13,8 @@ from gossamer.peers.model import Canary, Instance
 from gossamer.peers.model.last_resorts import last_resorts
 
 from ._mapping import Document
+
+_TRAEFIK_SERVICE = re.compile(r"[^=]+\.services\.[^.=]+")
 
 
 def find_last_resorts(
@@ -49,16 +52,19 @@ def _routes_of(tags: Iterable[str]) -> set[str]:
     """Return the routes that Traefik or fabio give an instance with these tags.
 
     `urlprefix-/a weight=0.1` gives `urlprefix-/a`, and each tag of a Traefik router gives itself.
-    With `traefik.enable=true` it also gives `enabled TAG`, since Traefik may ignore the others.
+    A Traefik service that a tag names counts too, since a router in a file may refer to it.
+    With `traefik.enable=true` each also gives `enabled ROUTE`, since Traefik may ignore the others.
     """
     words = {tag.strip().lower() for tag in tags}
     routes = {word.split()[0] for word in words if word.startswith("urlprefix-")}
-    # Traefik's prefix is a setting, and a service without a router gets a default one.
+    # Traefik's prefix is a setting, and an instance without a router or service gets a default one.
     if not any(word.endswith(".enable=false") for word in words):
-        routers = {word for word in words if ".routers." in word} or {"default"}
-        routes |= routers
+        routers = {word for word in words if ".routers." in word} or {"default router"}
+        services = {found[0] for word in words if (found := _TRAEFIK_SERVICE.match(word))}
+        of_traefik = routers | (services or {"default service"})
+        routes |= of_traefik
         if any(word.endswith(".enable=true") for word in words):
-            routes |= {f"enabled {router}" for router in routers}
+            routes |= {f"enabled {route}" for route in of_traefik}
     return routes
 
 

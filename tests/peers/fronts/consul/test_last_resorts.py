@@ -16,6 +16,8 @@ pytestmark = pytest.mark.long
 
 ROUTER = "traefik.http.routers.orders.rule=Host(`orders`)"
 PREVIEW = "traefik.http.routers.preview.rule=Host(`preview`)"
+BLUE = "traefik.http.services.blue.loadbalancer.server.port="
+GREEN = "traefik.http.services.green.loadbalancer.server.port="
 
 
 @asynccontextmanager
@@ -101,6 +103,10 @@ async def test_a_failure_never_sums_up_as_maintenance(autojump_clock):
         (["urlprefix-/"], ["urlprefix-/preview"], {"old", "new"}),
         ([], ["traefik.enable=true"], {"old", "new"}),
         (["traefik.enable=false"], [], {"old", "new"}),
+        # Traefik drops a whole route in a file if a service that it names has no instance.
+        ([BLUE + "80"], [GREEN + "81"], {"old", "new"}),
+        ([ROUTER, BLUE + "80"], [ROUTER], {"old", "new"}),
+        ([BLUE + "80"], [BLUE + "81"], {"old"}),
     ],
 )
 async def test_only_an_instance_with_its_routes_displaces_it(old, new, expected, autojump_clock):

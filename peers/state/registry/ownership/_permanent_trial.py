@@ -14,7 +14,7 @@ from dataclasses import replace
 from math import inf
 from zlib import crc32
 
-from gossamer.gossip import RecordTooLarge
+from gossamer.gossip import Member, RecordTooLarge
 from gossamer.peers.state.records import InstanceKey, Record, Replication, write_tail
 
 from ._own_records import OwnRecords
@@ -72,6 +72,14 @@ class Trials:
             member.status.living and is_asked(member.name, name, record)
             for member in self._mesh.members.values()
         )
+
+    def former_owner(self, subject: InstanceKey) -> Member | None:
+        """Return the member that had an instance before its trial; None if it is not on trial."""
+        record = self._own.get(subject)
+        if record is None or not record.trial:
+            return None
+        members = self._mesh.members.values()
+        return next((member for member in members if is_former_owner(member.name, record)), None)
 
     def forget(self, subject: InstanceKey) -> None:
         """Drop the state of a trial that is no longer this peer's."""

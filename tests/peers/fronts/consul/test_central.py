@@ -237,18 +237,45 @@ async def test_the_registering_peer_lists_and_replaces_a_service_that_has_moved(
 
 
 @pytest.mark.parametrize("is_moved", [False, True])
-@pytest.mark.parametrize("dies_first", [False, True])
-async def test_a_killed_pod_is_deregistered(is_moved, dies_first, open_site, autojump_clock):
+async def test_a_killed_pod_is_deregistered(is_moved, open_site, autojump_clock):
     async with open_site() as site:
         await site.register(1, web(DeregisterCriticalServiceAfter="2m"))
-        if dies_first:
-            await site.pods[POD].kill()
         if is_moved:
             await site.lose(1)
         await site.pods[POD].kill()
         await trio.sleep(30)
         assert site.statuses() == {POD: "DOWN"}
         await until(lambda: not site.instances(), 120)
+
+
+@pytest.mark.parametrize("end", ["returns", "is forgotten"])
+async def test_a_pod_that_is_lost_with_its_peer_ends_when_that_peer(end, open_site, autojump_clock):
+    async with open_site() as site:
+        await site.register(1, web(DeregisterCriticalServiceAfter="1m"))
+        await site.pods[POD].kill()
+        await site.lose(1)
+        await trio.sleep(200)
+        assert site.statuses() == {POD: "DOWN"}
+        if end == "returns":
+            await site.start(1)
+        else:
+            site.peers[2].forget("p1")
+        await until(lambda: not site.instances(), 90)
+
+
+@pytest.mark.parametrize("count", [3, 5])
+@pytest.mark.parametrize("interval", ["2s", "50s"])
+async def test_a_healthy_pod_that_is_cut_off_with_its_peer_stays(
+    count, interval, open_site, autojump_clock
+):
+    async with open_site(*["central"] * count) as site:
+        await site.register(1, web(DeregisterCriticalServiceAfter="1m", Interval=interval))
+        await until(lambda: site.instances()[0].status == "UP", 60)
+        others = [f"10.0.0.{number}" for number in site.peers if number != 1]
+        with site.town.network.fabric.cut(["10.0.0.1", POD], others):
+            await trio.sleep(400)
+        await trio.sleep(120)
+        assert site.statuses() == {POD: "UP"}
 
 
 @pytest.mark.parametrize("number", [1, 2])

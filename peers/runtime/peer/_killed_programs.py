@@ -4,6 +4,9 @@ An instance is `failing` from when its last stream has broken and its port is cl
 program returns. Neither sign is enough alone: a proxy resets streams, a web server outlives its
 only worker, and a program may register before it listens.
 
+A program has returned when it opens a stream here, or renews its lease through any peer
+(`OwnRecords.renew`).
+
 The lease stays, since keys and drains depend on it, and must survive a quick restart.
 """
 

@@ -218,6 +218,34 @@ def test_a_return_clears_only_the_mark_of_the_kill(peer, stack):
     assert is_failing(peer)
 
 
+@pytest.mark.parametrize("is_at_owner", [True, False])
+@pytest.mark.parametrize("way", ["registration", "heartbeat"])
+def test_a_program_that_returns_without_a_stream_to_the_owner_loses_the_mark(
+    way, is_at_owner, peer, stack
+):
+    instance, home = register(peer), peer
+    if not is_at_owner:
+        config = PeerConfig(
+            bind="127.0.0.1:0", join=["{}:{}".format(*peer.address)], profile="local"
+        )
+        home = stack.enter_context(run_in_thread(config))
+        home.joined(LIMIT)
+    follow(stack, peer, instance).close()
+    eventually(lambda: home.lookup("carts") and is_failing(home), LIMIT)
+    if way == "registration":
+        register(home, instance.port)
+    else:
+        home.heartbeat("carts", "one")
+    eventually(lambda: not is_failing(home), LIMIT)
+
+
+def test_a_heartbeat_clears_no_other_mark(peer):
+    register(peer)
+    peer.mark_failing("carts", "one", "no database", expires=LIMIT)
+    peer.heartbeat("carts", "one")
+    throughout(lambda: is_failing(peer), QUIET)
+
+
 def test_the_mark_lasts_until_the_lease_ends(peer, stack):
     follow(stack, peer, register(peer, ttl=2)).close()
     eventually(lambda: is_failing(peer), LIMIT)

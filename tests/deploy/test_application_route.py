@@ -109,6 +109,20 @@ def test_the_probe_passes_once_the_server_is_listed_and_keeps_passing(tmp_path, 
         throughout(lambda: probe() == 200, 1)
 
 
+def test_the_probe_of_a_drained_server_passes_at_its_next_worker_too(tmp_path, seed):
+    source = NOTE_OF_SETTINGS + EMBEDDED.replace("port=8000", "port=8000, inner=note")
+    with pod(tmp_path, source, server="gunicorn") as probe:
+        eventually(lambda: probe() == 200, LIMIT)
+        eventually(lambda: seed.lookup("payments"), LIMIT)
+        gossamer("drain", "payments", *seed.lookup("payments"), http=seed.http)
+        throughout(lambda: probe() == 200, 1)
+        [first] = tmp_path.glob("worker-*")
+        os.kill(int(first.name.removeprefix("worker-")), signal.SIGKILL)
+        eventually(lambda: len([*tmp_path.glob("worker-*")]) == 2, LIMIT)
+        eventually(lambda: probe() == 200, LIMIT)
+        assert not seed.lookup("payments")
+
+
 @pytest.mark.parametrize("server", SERVERS)
 def test_workers_keep_their_settings_and_take_the_port_once_it_is_free(tmp_path, seed, server):
     source = NOTE_OF_SETTINGS + EMBEDDED.replace("port=8000", "port=8000, inner=note")

@@ -278,6 +278,19 @@ async def test_a_healthy_pod_that_is_cut_off_with_its_peer_stays(
         assert site.statuses() == {POD: "UP"}
 
 
+async def test_a_healthy_pod_outlasts_the_accepted_loss_of_its_side(open_site, autojump_clock):
+    async with open_site(*["central"] * 6) as site:
+        await site.register(6, web(DeregisterCriticalServiceAfter="1m"))
+        hosts = [f"10.0.0.{number}" for number in site.peers]
+        with site.town.network.fabric.cut(hosts[:3], [*hosts[3:], POD]):
+            await trio.sleep(60)
+            for number in (1, 2, 3):
+                site.peers[number].accept_loss()
+            await trio.sleep(120)
+        await trio.sleep(60)
+        assert site.statuses() == {POD: "UP"}
+
+
 @pytest.mark.parametrize("number", [1, 2])
 async def test_a_peer_that_restarts_while_cut_off_deregisters_no_healthy_pod(
     number, open_site, autojump_clock

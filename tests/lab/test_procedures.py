@@ -321,12 +321,13 @@ def test_the_drill(lab, tmp_path, record_property):
             assert read(machine, "/v1/info")["version"] == release
 
     def old_files():
-        paths = (path for machine in machines for path in machine.root.glob("opt/*/lib/**/*.py"))
+        paths = (path for release in old_releases for path in release.glob("lib/**/*.py"))
         return {path: (path.stat().st_ino, path.stat().st_mtime_ns) for path in paths}
 
     earlier_version(tmp_path / "old")
     [commands] = blocks("deploy.md", "2. Start the peers")
     machines = deploy(lab, tmp_path / "old", commands)
+    old_releases = [path for machine in machines for path in machine.root.glob("opt/*/releases/*")]
     ask, installed = secure(machines, tmp_path), old_files()
     machines[0].run("gossamer register pg --id pg-1 --address 10.9.0.1 --port 5432 --permanent")
     for machine in machines:

@@ -4,7 +4,7 @@ import os
 
 import pytest
 import trio
-from real.descriptors import no_descriptors
+from real.descriptors import descriptor_limit, no_descriptors
 from virtual.whole_peers import until
 
 from gossamer.gossip import Absence
@@ -29,7 +29,8 @@ async def test_gossip_accepts_again_when_there_is_a_descriptor(
         accepted.append((await endpoint.accept())[0])
 
     async with trio.open_nursery() as nursery:
-        with no_descriptors():
+        # Not `no_descriptors`: another thread of this process may close one while the test waits.
+        with descriptor_limit(0):
             nursery.start_soon(accept)
             await until(lambda: endpoint.statistics()["accept_errors"] >= 3, LIMIT)
             assert not accepted

@@ -34,10 +34,11 @@ def describe_error(error: BaseException) -> str:
     return shown if len(shown) <= _ERROR_LENGTH else f"{shown[: _ERROR_LENGTH - 1]}…"
 
 
-def set_module(module: str, *classes: type) -> None:
-    """Make tracebacks and pickles name the public module of classes, so that their files may move.
+def set_module(module: str, *definitions: object) -> None:
+    """Make tracebacks, pickles and `help` name the public module of classes and functions.
 
-    The hints of their fields must not be texts, since `get_type_hints` resolves them in `module`.
+    Their files may then move. The hints of fields must not be texts, since `get_type_hints`
+    resolves them in `module`.
     """
-    for each in classes:
+    for each in definitions:
         each.__module__ = module

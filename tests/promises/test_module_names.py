@@ -2,6 +2,7 @@
 
 import inspect
 import pickle
+import pydoc
 import traceback
 from importlib import import_module
 from typing import get_type_hints
@@ -37,3 +38,7 @@ def test_hints_need_no_name_that_a_program_has_not_imported(monkeypatch) -> None
 def test_a_traceback_names_the_error_as_you_import_it() -> None:
     error = gossamer.BadInput("port", "no such port")
     assert traceback.format_exception_only(error) == ["gossamer.BadInput: no such port\n"]
+
+
+def test_the_help_of_the_client_module_shows_attach() -> None:
+    assert "\n    attach(" in pydoc.plain(pydoc.render_doc(import_module("gossamer.client")))

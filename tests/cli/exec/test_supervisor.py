@@ -38,6 +38,8 @@ HISTORIES = [
     f"{DRAINING}, 2 error > note, 7 wait > TERM command, 8 drained, {ENDED}",
     f"{DRAINING}, 2 INT > INT command, 3 drained, {ENDED}",
     f"{DRAINING}, 2 ^INT, 3 drained, {ENDED}",
+    f"{DRAINING}, 2 drained+command=143 > ended > close, 3 companion=0 > exit 143",
+    f"{DRAINING}, 2 companion=143+command=143 > note > ended > close > exit 143",
     f"0 WINCH, 0 ^WINCH, {STARTED}, 1 WINCH > WINCH command, 2 ^WINCH, {ENDED}",
     f"{STARTED}, 1 QUIT > QUIT command, {ENDED}",
 ]
@@ -92,11 +94,11 @@ class Host:
             return None
         if event.isupper():
             return ProcessSignal(signal.Signals[f"SIG{event.lstrip('^')}"], "^" in event)
-        if event in MESSAGES:
-            self.unread += json.dumps(MESSAGES[event]).encode() + b"\n"
-        else:
-            exits = (part.split("=") for part in event.split("+"))
-            self.exits += [ChildExit(PIDS[name], int(code)) for name, code in exits]
+        for name, _, code in (part.partition("=") for part in event.split("+")):
+            if name in MESSAGES:
+                self.unread += json.dumps(MESSAGES[name]).encode() + b"\n"
+            else:
+                self.exits.append(ChildExit(PIDS[name], int(code)))
         return ProcessSignal(signal.SIGCHLD, False)
 
     def reap_children(self):

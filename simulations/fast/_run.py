@@ -379,7 +379,7 @@ def _detection(
 COMPARED = "256 to 2,048 peers"
 WITHIN = 0.10
 LOSSY_COMPARED = "1,024 peers"
-LAST_WITHIN = 0.15
+LOSSY_P99_WITHIN = 0.25
 
 
 def remark(
@@ -394,8 +394,8 @@ def remark(
     """Return the reason for this model, its accuracy, and its limits."""
     compared = (
         f"its percentiles up to the 99th lie within {WITHIN:.0%} of the protocol's own code at "
-        f"{COMPARED}; where datagrams are lost, up to {LOSSY_COMPARED} were compared, and the last "
-        f"peer lies within {LAST_WITHIN:.0%} (simulations/fast/comparison.md)"
+        f"{COMPARED}; where datagrams are lost, up to {LOSSY_COMPARED} were compared, and the 99th "
+        f"lies within {LOSSY_P99_WITHIN:.0%} (simulations/fast/comparison.md)"
     )
     parts = [reason, compared, f"{listed(_NOT_MODELLED, whole=True)} are not modelled"]
     if len(scenario.zones) > 1:

@@ -17,6 +17,8 @@ KEY_PREFIX = "p"
 # In seconds: for a write to reach all peers, and for which a mark excuses a wrong response.
 SPREAD = 2.0
 MARKED_FOR = 30.0
+# In seconds: for a new owner to pass the checks of a permanent instance, and to say so.
+_TRIED_WITHIN = 1.0
 # From this number of instances on, the fronts are asked only at this interval, in seconds.
 _SAMPLED_FROM, _SAMPLE_EVERY = 100, 0.5
 # These reasons do not say that a response may be incomplete.
@@ -89,6 +91,8 @@ class Gap:
 
     @property
     def is_excused(self):
+        if self.what.startswith("untried"):
+            return self.seconds <= _TRIED_WITHIN
         return self.what.startswith("marked") and self.seconds <= MARKED_FOR
 
     def __str__(self):
@@ -188,6 +192,8 @@ class Judge:
                 error = entry.error("missing" if instance is None else instance.status, None)
             elif absence and absence.excuses(instance):
                 error = None
+            elif instance.permanent and instance.checks and not instance.verified:
+                error = entry.error("untried", None)
             else:
                 error = entry.error("without calls", None)
             if error:

@@ -192,12 +192,18 @@ class Judge:
                 error = entry.error("missing" if instance is None else instance.status, None)
             elif absence and absence.excuses(instance):
                 error = None
-            elif instance.permanent and instance.checks and not instance.verified:
+            elif self._may_be_on_trial(instance):
                 error = entry.error("untried", None)
             else:
                 error = entry.error("without calls", None)
             if error:
                 yield entry.id, error
+
+    def _may_be_on_trial(self, instance):
+        """Whether a running peer may have taken over from one that has gone."""
+        absent = {name for name, absence in self.absences.items() if now() < absence.until}
+        is_taken_over = bool(absent - {instance.owner})
+        return instance.permanent and instance.checks and not instance.verified and is_taken_over
 
     def _update(self, open_gaps, peer, errors):
         counts = Counter(what for _, what in errors)

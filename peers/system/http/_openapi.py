@@ -179,7 +179,9 @@ def _parameter(parameter: Parameter, location: str, schemas: dict[str, Schema]) 
             "additionalProperties": False,
         }
     shown = {"name": name.removesuffix("."), "in": location, "description": parameter.says}
-    return {**shown, "schema": schema}
+    # `read_flag` takes a flag without a value as true.
+    is_flag = location == "query" and schema.get("type") == "boolean"
+    return {**shown, "schema": schema, **({"allowEmptyValue": True} if is_flag else {})}
 
 
 def _responses(

@@ -5,8 +5,8 @@ The operator follows the manual. So at each ready peer, newcomers included:
 - a healthy instance is `UP` with its values, and a key has its acknowledged value;
 - it gets calls, by name and from DNS, Consul and Eureka, unless its peer is down and has not
   declared a restart: then one without a lease is only a last resort;
-- a permanent instance with checks is also a last resort until its new owner has run them, for at
-  most a second;
+- a permanent instance with checks whose peer has gone is also a last resort until its new owner
+  has run them, for at most a second;
 - an instance that is drained, sick or deregistered is not listed, and a deleted key is absent.
 
 A wrong response is a `Gap`. Only a rule of the manual excuses it, or for a bounded time a mark

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from math import inf
 from operator import attrgetter
 
@@ -19,6 +19,8 @@ SPREAD = 2.0
 MARKED_FOR = 30.0
 # In seconds: for a new owner to pass the checks of a permanent instance, and to say so.
 _TRIED_WITHIN = 1.0
+# In seconds: from a peer's end until another one owns its permanent instances, even after silence.
+_TAKEN_OVER_WITHIN = 15.0
 # From this number of instances on, the fronts are asked only at this interval, in seconds.
 _SAMPLED_FROM, _SAMPLE_EVERY = 100, 0.5
 # These reasons do not say that a response may be incomplete.
@@ -61,6 +63,7 @@ class Absence:
     is_declared: bool
     """Whether the peer has declared a restart, after which its services go on."""
     until: float = inf
+    began: float = field(default_factory=now)
 
     def excuses(self, instance):
         """Whether an instance may be a last resort; the leases of a run are on other hosts."""
@@ -200,8 +203,12 @@ class Judge:
                 yield entry.id, error
 
     def _may_be_on_trial(self, instance):
-        """Whether a running peer may have taken over from one that has gone."""
-        absent = {name for name, absence in self.absences.items() if now() < absence.until}
+        """Whether a running peer may have taken over from one that has just gone."""
+        absent = {
+            name
+            for name, absence in self.absences.items()
+            if now() < min(absence.until, absence.began + _TAKEN_OVER_WITHIN)
+        }
         is_taken_over = bool(absent - {instance.owner})
         return instance.permanent and instance.checks and not instance.verified and is_taken_over
 

@@ -40,5 +40,5 @@ def set_module(module: str, *definitions: object) -> None:
     Their files may then move. The hints of fields must not be texts, since `get_type_hints`
     resolves them in `module`.
     """
-    for each in definitions:
-        each.__module__ = module
+    for definition in definitions:
+        definition.__module__ = module

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 pytest.importorskip("grpc")
+pytest.importorskip("httpx2")  # for Starlette's TestClient
 
 import httpx
 from fastapi import FastAPI

@@ -38,6 +38,8 @@ _FAULTS = {
         "GOSSAMER_BOOTSTRAP_WAIT": "1s",
     },
 }
+# While new owners try an instance's checks, it is only `warning`.
+_BY_SEVERITY = ("passing", "warning", "critical")
 # In seconds: the time of five probes.
 _STALL_TIME = 10
 
@@ -403,8 +405,8 @@ def _stock(node):
     text = _request(f"http://{_address('gossamer', node)}:8500/v1/health/service/stock")
     statuses = {}
     for entry in json.loads(text):
-        is_passing = all(check["Status"] == "passing" for check in entry["Checks"])
-        statuses[entry["Service"]["ID"]] = "passing" if is_passing else "critical"
+        results = (check["Status"] for check in entry["Checks"])
+        statuses[entry["Service"]["ID"]] = max(results, key=_BY_SEVERITY.index)
     return statuses
 
 

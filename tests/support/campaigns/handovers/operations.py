@@ -175,6 +175,10 @@ class Operations:
                 entry.home = new
             if entry.at is old and not self._plan.fails_over:
                 entry.at = new
+                # A spare has kept it listed, but ends with its own peer.
+                has_spare = self._plan.ends_with_peer and entry.may_lack_until != inf
+                if has_spare and not entry.is_removed:
+                    await self._clients.register(entry)
         if self._plan.family == "file":
             self._clients.write_files(new)
             new.peer.reload()

@@ -163,11 +163,14 @@ class Operations:
 
     async def _expect_back(self, host, *, registers):
         """End the excuse of the instances that ended with their peer."""
+        # Clients also register if a spare keeps the instance listed, since that ends with its peer.
+        needs_own_record = self._plan.ends_with_peer and not self._plan.fails_over
         for entry in self._clients.entries:
-            if entry.may_lack_until == inf:
+            if has_ended := entry.may_lack_until == inf:
                 entry.may_lack_until = now() + SPREAD + self._plan.period
-                if registers and entry.at is host and not entry.is_removed:
-                    await self._clients.register(entry)
+            is_due = has_ended or (needs_own_record and entry.last_peer is not host.peer)
+            if is_due and registers and entry.at is host and not entry.is_removed:
+                await self._clients.register(entry)
 
     async def _rehome(self, old, new):
         for entry in self._clients.entries:
@@ -175,10 +178,6 @@ class Operations:
                 entry.home = new
             if entry.at is old and not self._plan.fails_over:
                 entry.at = new
-                # A spare has kept it listed, but ends with its own peer.
-                has_spare = self._plan.ends_with_peer and entry.may_lack_until != inf
-                if has_spare and not entry.is_removed:
-                    await self._clients.register(entry)
         if self._plan.family == "file":
             self._clients.write_files(new)
             new.peer.reload()

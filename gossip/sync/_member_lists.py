@@ -168,6 +168,10 @@ class MemberExchange:
             self._put(Members([*batch], [self._obituaries[update] for update in batch]))
         self._obituaries.clear()
 
+    def close(self) -> None:
+        """Send nothing more, and so release the exchange."""
+        self._put = lambda _: None
+
 
 def batches(items: Iterable[bytes], first: int = _FRAME_BYTES) -> Iterable[list[bytes]]:
     """Yield the items in lists that each make a frame of moderate size.

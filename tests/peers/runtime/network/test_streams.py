@@ -1,5 +1,6 @@
 """Frames over streams, and limits for the streams of unknown hosts."""
 
+import gc
 from collections import deque
 
 import pytest
@@ -7,7 +8,7 @@ import trio
 from trio.testing import MockClock, memory_stream_pair
 from virtual.whole_peers import PORT, alive, open_town, schedule_by_seed, until
 
-from gossamer.gossip import FRAME_LIMIT
+from gossamer.gossip import FRAME_LIMIT, Exchange
 from gossamer.peers.runtime.network import converse
 from gossamer.peers.runtime.network._frames import FrameStream, Oversize
 from gossamer.peers.runtime.peer._driver import INBOUND_LIMIT
@@ -189,3 +190,18 @@ async def test_garbage_on_a_stream_is_counted_and_changes_nothing(
         assert peer.info().root == before
         assert alive(peer) == 1
         await stranger.aclose()
+
+
+@pytest.mark.long
+async def test_ended_streams_need_no_garbage_collection(autojump_clock):
+    async with open_town() as town:
+        await town.start_many(3)
+        gc.collect()
+        gc.set_debug(gc.DEBUG_SAVEALL)
+        try:
+            await trio.sleep(130)  # all lifelines are renewed
+            gc.collect()
+            assert not [each for each in gc.garbage if isinstance(each, Exchange)]
+        finally:
+            gc.set_debug(0)
+            gc.garbage.clear()

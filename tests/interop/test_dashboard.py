@@ -323,7 +323,7 @@ def test_it_works_behind_a_proxy_and_below_a_path(
 
 def settings_of(program: str, peer: str) -> str:
     """Return the manual's settings for a proxy in front of a peer."""
-    manual = manual_page("security.md").read_text()
+    manual = manual_page("reverse-proxy.md").read_text()
     settings = manual.partition(f"```{program}\n")[2].partition("```")[0]
     assert settings.count("127.0.0.1:8761") > 0
     return settings.replace("127.0.0.1:8761", peer)

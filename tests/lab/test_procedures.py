@@ -43,7 +43,7 @@ pytestmark = [*needs_namespaces(), pytest.mark.long, outside_ci]
 UNIT = (DEPLOY / "gossamer.service").read_text().replace("%N", "gossamer")
 SOURCES = ("src", "gossip", "peers", "cli", "simulations")
 OFFLINE = "PIP_NO_INDEX=1 PIP_NO_DEPS=1 PIP_NO_BUILD_ISOLATION=0 PIP_DISABLE_PIP_VERSION_CHECK=1"
-TOKENS = "security.md", "Turn on tokens in a running mesh"
+TOKENS = "credentials.md", "Turn on tokens in a running mesh"
 
 
 def blocks(page, heading):
@@ -229,13 +229,13 @@ def test_no_procedure_fails_a_request(lab, machines, record_property):
             machine.run(*blocks("operations.md", "Upgrade"))
         reboot(machines[1], machines, results)
         for machine in machines:
-            machine.run(*blocks("operations.md", "Back up"))
+            machine.run(*blocks("backup.md", "Back up"))
     record_property("rounds", results["ok"])
     for machine in machines:
         machine.peer.kill()
         shutil.rmtree(machine.root / "var")
     for machine in machines:
-        machine.run(*blocks("operations.md", "Restore a data directory"))
+        machine.run(*blocks("backup.md", "Restore a data directory"))
     wait_for_services(machines, orders=3)
     for machine in machines:
         machine.run("timeout 90 sh -c 'until gossamer kv get mode | grep live; do sleep 1; done'")
@@ -264,7 +264,7 @@ def secure(machines, folder):
             'http-key = "/etc/gossamer/web-1.key"',
         ):
             machine.run(f"sed -i '1i {setting}' /etc/gossamer/gossamer.toml")
-        [exports] = blocks("operations.md", "Operations: upgrade, rollback, backup")
+        [exports] = blocks("operations.md", "Change, upgrade and replace peers")
         machine.exports = exports.replace("=TOKEN", f"={token}")
         machine.run(blocks(*TOKENS)[1])
     context = ssl.create_default_context(cafile=folder / "ca.pem")
@@ -315,9 +315,9 @@ def test_the_drill(lab, tmp_path, record_property):
         items = read(machine, "/v1/kv?recurse=true").get("items", ())
         return {item["key"]: item["value"] for item in items}
 
-    def on_each_host(heading, release):
+    def on_each_host(heading, release, page="operations.md"):
         for machine in machines:
-            machine.run(*blocks("operations.md", heading))
+            machine.run(*blocks(page, heading))
             assert read(machine, "/v1/info")["version"] == release
 
     def old_files():
@@ -340,16 +340,16 @@ def test_the_drill(lab, tmp_path, record_property):
     record_property("writes", len(acknowledged))
     assert old_files() == installed != {}
     eventually(lambda: all(acknowledged <= values(machine).keys() for machine in machines), 60)
-    on_each_host("Back up", __version__)
+    on_each_host("Back up", __version__, "backup.md")
 
-    for step in blocks("operations.md", "Rehearse"):
+    for step in blocks("backup.md", "Rehearse"):
         for machine in machines:
             machine.run(step)
     for machine in machines:
         machine.run("gossamer ready --wait 60s")
         assert values(machine) == {}
     machines[1].run("gossamer kv put mode newer --replicas 2")
-    [merge] = blocks("operations.md", "Restore")
+    [merge] = blocks("backup.md", "Restore")
     for machine in machines:
         machine.run(merge)
 

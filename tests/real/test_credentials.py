@@ -1,4 +1,4 @@
-"""The procedures of keys.md, security.md and threat-model.md, while services call each other.
+"""The procedures of keys.md, credentials.md and threat-model.md, while services call each other.
 
 An attached program calls `orders`, which calls `billing`. Both run in Gunicorn: `orders` embeds
 peers with a read-only key file, and `billing` attaches to the peer of a host.

@@ -1,4 +1,4 @@
-"""The steps of security.md that rotate a token, while clients keep calling."""
+"""The steps of credentials.md that rotate a token, while clients keep calling."""
 
 import re
 import tomllib

@@ -63,8 +63,8 @@ def test_a_file_that_others_may_open_is_refused(tmp_path: Path) -> None:
 
 
 def test_the_documented_files_are_read(tmp_path: Path) -> None:
-    """The examples in docs/guides/run/security.md are valid token files."""
-    page = manual_page("security.md").read_text()
+    """The examples in security.md and credentials.md are valid token files."""
+    page = manual_page("security.md").read_text() + manual_page("credentials.md").read_text()
     first, second = re.findall(r"```toml\n(.*?)```", page, re.DOTALL)
     tokens = read_tokens(write(tmp_path / "tokens.toml", first + second))
     assert tokens.anonymous.scopes.allow("register", "orders")

@@ -141,7 +141,7 @@ async def test_keys_and_values_are_there_at_once(autojump_clock: MockClock, tmp_
 async def test_a_backup_of_a_running_peer_can_be_restored(
     autojump_clock: MockClock, tmp_path: Path
 ) -> None:
-    """As docs/guides/run/operations.md says, it is SQLite's own copy and the file beside it."""
+    """As docs/guides/run/backup.md says, it is SQLite's own copy and the file beside it."""
     async with open_town() as town:
         peer = await town.start(1, data_dir=tmp_path / "a")
         peer.register_or_replace(Registration(service="orders", id="a", port=1, source="http"))

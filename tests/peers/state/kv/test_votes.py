@@ -1,6 +1,6 @@
 """Generated fleets of plain peers and web servers: at most one side of a split decides.
 
-The bounds that these histories respect are in docs/contributing/bounds.md: the writers and the
+The bounds that these histories respect are in docs/reference/kv-rules.md: the writers and the
 newcomer wait until both sides have noticed the split, and no firewall rejects packets.
 """
 

@@ -117,7 +117,7 @@ class Operations:
 
     async def _stop(self, host, how):
         """End a peer, and let its downtime pass."""
-        # "Upgrade" in operations.md: such instances stay listed only with a restart grace.
+        # As instance-rules.md says: such instances stay listed only with a restart grace.
         may_end = self._plan.ends_with_peer and not self._has_grace(how)
         for entry in self._clients.entries:
             is_here = entry.at is host or entry.last_peer is host.peer

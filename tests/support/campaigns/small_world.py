@@ -260,7 +260,7 @@ class SmallWorld(ModelledWorld):
         faults = sum(count for kind, count in self.happened.items() if KINDS[kind].is_fault)
         faults += self.happened["reseed"]  # it hits several peers
         faults -= self.happened["heal"] + self.happened["thaw"]
-        # As kv-rules.md says: two halves, or the loss of both holders of a write. One fault is neither.
+        # By kv-rules.md: two halves, or the loss of both holders of a write. One fault is neither.
         may_fork = faults > (len(self.peers) > 2) or len(self.meshes()) > 1 or self.done["joins"]
         is_calm = not faults or self.mesh.now >= self._faulty_at + WAIT
         reached = [peer for peer in self.peers if self._reaches(peers[0], peer)]

@@ -161,6 +161,33 @@ def test_links_in_the_pages_lead_to_files() -> None:
     assert not broken
 
 
+def _anchors(page: Path) -> set[str]:
+    prose = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
+    return {
+        re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-")
+        for heading in re.findall(r"^#+ (.+)", prose, re.MULTILINE)
+    }
+
+
+def test_pages_that_the_product_names_exist_with_their_headings() -> None:
+    """Messages, help texts, comments, the dashboard and the deployment files name pages."""
+    named = [
+        (file.relative_to(_ROOT).as_posix(), page, anchor)
+        for folder in ("cli", "deploy", "examples", "gossip", "peers", "simulations", "src")
+        for file in (_ROOT / folder).rglob("*")
+        if file.is_file() and file.suffix != ".pyc"
+        for page, anchor in re.findall(
+            r"\b(docs/[\w./-]+\.md)(?:#([\w-]+))?", file.read_text(errors="replace")
+        )
+    ]
+    assert len(named) >= 40
+    assert not [
+        f"{file}: {page}#{anchor}"
+        for file, page, anchor in named
+        if not (_ROOT / page).exists() or (anchor and anchor not in _anchors(_ROOT / page))
+    ]
+
+
 def test_the_tour_leads_to_code_that_is_there() -> None:
     """When you move a file or rename a function that tour.md names, correct the page."""
     page = manual_page("tour.md").read_text()

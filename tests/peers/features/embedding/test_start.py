@@ -222,7 +222,9 @@ async def test_several_addresses_serve_one_front(autojump_clock: MockClock) -> N
 @pytest.mark.parametrize(
     "hosts", [["::"], ["0.0.0.0", "::"], ["::", "0.0.0.0"], ["::", "127.0.0.1"]], ids=",".join
 )
-async def test_both_families_can_be_served_at_one_port(front: str, hosts: list[str]) -> None:
+async def test_both_families_can_be_served_at_one_port(
+    front: str, hosts: list[str], caplog: pytest.LogCaptureFixture
+) -> None:
     """A front at `::` accepts IPv4 too, unless an IPv4 address has the same port."""
     port = free_port()
     at = {front: [format_address((host, port)) for host in hosts]}
@@ -234,6 +236,29 @@ async def test_both_families_can_be_served_at_one_port(front: str, hosts: list[s
         if "127.0.0.1" in hosts:
             with pytest.raises(ConnectionRefusedError):
                 socket.create_connection(("127.0.0.2", port))
+    assert "only IPv6" not in caplog.text
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize(
+    ("front", "kind"),
+    [
+        ("http", socket.SOCK_STREAM),
+        ("consul", socket.SOCK_STREAM),
+        ("dns", socket.SOCK_STREAM),
+        ("dns", socket.SOCK_DGRAM),
+    ],
+)
+async def test_a_front_warns_if_another_program_has_its_port_for_ipv4(
+    front: str, kind: socket.SocketKind, caplog: pytest.LogCaptureFixture
+) -> None:
+    with socket.socket(socket.AF_INET, kind) as other:
+        other.bind(("127.0.0.1", port := free_port()))
+        async with open_town() as town:
+            await town.start(1, **{front: f"[::]:{port}"}, trust_network="api")
+    [warning] = (each for each in caplog.records if "only IPv6" in each.message)
+    assert warning.levelno == logging.WARNING
+    assert warning.message.startswith(f"[::]:{port} serves only IPv6")
 
 
 @pytest.mark.sockets

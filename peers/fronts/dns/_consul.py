@@ -14,31 +14,17 @@ _MARK = "consul"
 _NODES = "consul-nodes/node"
 
 
-def without_warning(instance: Instance) -> Instance:
-    """Return an instance that has its `weight_of` as its weight, whatever weight it gets later."""
-    if not _may_have_warning(instance):
+def with_dns_weight(instance: Instance) -> Instance:
+    """Return an instance with its weight; with a warning that is Consul's `Weights.Warning`."""
+    has_warning = "warning" in [each.status for each in instance.checks]
+    if not has_warning and '"status":"warning"' not in instance.foreign:
         return instance
-    return replace(instance, weight=weight_of(instance), foreign="", checks=())
-
-
-def _may_have_warning(instance: Instance) -> bool:
-    return _has_warning_check(instance) or '"status":"warning"' in instance.foreign
-
-
-def _has_warning_check(instance: Instance) -> bool:
-    return any(each.status == "warning" for each in instance.checks)
-
-
-def weight_of(instance: Instance) -> int:
-    """Return the weight of an instance; with a warning it is Consul's `Weights.Warning`."""
-    if not _may_have_warning(instance):
-        return instance.weight
-    kept, has_warning = _read(instance), _has_warning_check(instance)
+    kept = _read(instance)
     stated, weight = kept.get("stated"), kept.get("warning", 1)
     if isinstance(stated, list):
         has_warning |= any(isinstance(e, dict) and e.get("status") == "warning" for e in stated)
     is_valid = bool(kept) and type(weight) is int and weight >= 0
-    return int(weight) if has_warning and is_valid else instance.weight
+    return replace(instance, weight=weight) if has_warning and is_valid else instance
 
 
 def host_of(instance: Instance) -> tuple[str, str] | None:

@@ -12,7 +12,7 @@ metadata:
   labels:
     app.kubernetes.io/component: services
     app.kubernetes.io/name: gossamer
-    app.kubernetes.io/version: 0.23.0
+    app.kubernetes.io/version: 0.24.0.dev0
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -21,7 +21,7 @@ metadata:
   labels:
     app.kubernetes.io/component: services
     app.kubernetes.io/name: gossamer
-    app.kubernetes.io/version: 0.23.0
+    app.kubernetes.io/version: 0.24.0.dev0
 rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -42,7 +42,7 @@ metadata:
   labels:
     app.kubernetes.io/component: services
     app.kubernetes.io/name: gossamer
-    app.kubernetes.io/version: 0.23.0
+    app.kubernetes.io/version: 0.24.0.dev0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -60,7 +60,7 @@ metadata:
   labels:
     app.kubernetes.io/component: services
     app.kubernetes.io/name: gossamer
-    app.kubernetes.io/version: 0.23.0
+    app.kubernetes.io/version: 0.24.0.dev0
 spec:
   # Each replica registers all Services.
   replicas: 2
@@ -76,11 +76,11 @@ spec:
         app: gossamer-services
         app.kubernetes.io/component: services
         app.kubernetes.io/name: gossamer
-        app.kubernetes.io/version: 0.23.0
+        app.kubernetes.io/version: 0.24.0.dev0
     spec:
       containers:
         - name: peer
-          image: "gossamer:0.23.0"
+          image: "gossamer:0.24.0.dev0"
           args:
             - run
             - --join=gossamer:7940
@@ -174,7 +174,7 @@ metadata:
   labels:
     app.kubernetes.io/component: services
     app.kubernetes.io/name: gossamer
-    app.kubernetes.io/version: 0.23.0
+    app.kubernetes.io/version: 0.24.0.dev0
 spec:
   maxUnavailable: 1
   # Otherwise pods that never become ready would block the drain of their nodes.

@@ -8,7 +8,7 @@ metadata:
   labels:
     app.kubernetes.io/component: sidecar
     app.kubernetes.io/name: gossamer
-    app.kubernetes.io/version: 0.23.0
+    app.kubernetes.io/version: 0.24.0.dev0
 spec:
   replicas: 2
   selector:
@@ -24,7 +24,7 @@ spec:
         # leaves after the service has exited.
         - restartPolicy: Always
           name: peer
-          image: "gossamer:0.23.0"
+          image: "gossamer:0.24.0.dev0"
           args:
             - run
             - --join=gossamer:7940

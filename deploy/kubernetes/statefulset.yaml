@@ -8,7 +8,7 @@ metadata:
   labels:
     app.kubernetes.io/component: seed
     app.kubernetes.io/name: gossamer
-    app.kubernetes.io/version: 0.23.0
+    app.kubernetes.io/version: 0.24.0.dev0
 spec:
   # Headless: the name resolves to the addresses of all peers, even if they are not ready.  A peer
   # is ready only after it has found another one, so otherwise none would ever be ready.
@@ -27,7 +27,7 @@ metadata:
   labels:
     app.kubernetes.io/component: seed
     app.kubernetes.io/name: gossamer
-    app.kubernetes.io/version: 0.23.0
+    app.kubernetes.io/version: 0.24.0.dev0
 spec:
   serviceName: gossamer
   # With Parallel, a seed whose volume is lost does not block the others.  If Kubernetes refuses to
@@ -43,11 +43,11 @@ spec:
         app: gossamer
         app.kubernetes.io/component: seed
         app.kubernetes.io/name: gossamer
-        app.kubernetes.io/version: 0.23.0
+        app.kubernetes.io/version: 0.24.0.dev0
     spec:
       containers:
         - name: peer
-          image: "gossamer:0.23.0"
+          image: "gossamer:0.24.0.dev0"
           args:
             - run
             - --join=gossamer:7940
@@ -148,7 +148,7 @@ metadata:
   labels:
     app.kubernetes.io/component: seed
     app.kubernetes.io/name: gossamer
-    app.kubernetes.io/version: 0.23.0
+    app.kubernetes.io/version: 0.24.0.dev0
 spec:
   maxUnavailable: 1
   # Otherwise pods that never become ready would block the drain of their nodes.

@@ -42,6 +42,7 @@ from gossamer.peers.model import (
     numeric,
     split_name,
 )
+from gossamer.peers.model.witnesses import take_helper_switch
 from gossamer.peers.state.records import (
     InstanceKey,
     Record,
@@ -112,13 +113,14 @@ def _read(
     address = clean_address(address)
     _, service = _placed(wanted)
     subject = _names(wanted, f"{service}-{address}-{port}" if wanted.id is None else wanted.id)
+    metadata, helper_switch = take_helper_switch(wanted.metadata)
     record = Record(
         stamp=0,
         status=check_status(_first_status(wanted)),
         address=address,
         port=port,
         tags=_shared(check_tags(wanted.tags)),
-        metadata=_shared(check_metadata(wanted.metadata)),
+        metadata=_shared(check_metadata(metadata)),
         weight=check_weight(wanted.weight),
         zone=check_zone(zone if wanted.zone is None else wanted.zone),
         ttl_ms=check_ttl(wanted.ttl),
@@ -128,6 +130,8 @@ def _read(
         override_stamp=0,
         tail=_tail(wanted, address, home, peer if zone and wanted.zone is None else None, time_ms),
     )
+    if helper_switch:
+        record = replace(record, tail=whole_tail(record.tail, helper_switch=helper_switch))
     return subject, record
 
 

@@ -17,7 +17,7 @@ TTL = 10
 # The fields of a tail that mean the same in the part of any owner.
 _OF_THE_INSTANCE = {
     "report_stamp", "output", "ports", "scheme", "foreign", "portable_checks", "region_address",
-    "check_options",
+    "check_options", "helper_switch",
 }  # fmt: skip
 _HANDLED = {
     "zone_from", "ip", "resolved_by", "lives_with", "outdated_by", "is_standby",

@@ -96,6 +96,9 @@ async def test_a_failure_never_sums_up_as_maintenance(autojump_clock):
     [
         ([ROUTER], [ROUTER], {"old"}),
         ([ROUTER, PREVIEW], [ROUTER], {"old"}),
+        # Traefik drops a router that has two definitions.
+        ([ROUTER], [ROUTER, "traefik.http.routers.orders.priority=20"], {"old"}),
+        ([ROUTER], [ROUTER.replace("`orders`", "`shop`")], {"old"}),
         (["traefik.enable=true"], [], {"old"}),
         (["urlprefix-/"], ["urlprefix-/ weight=0.1"], {"old"}),
         ([ROUTER], [ROUTER, PREVIEW], {"old", "new"}),

@@ -76,13 +76,12 @@ class AnswerCache:
 
     def __init__(
         self,
-        answers: int = 1024,
         size: int = 64 * 1024 * 1024,
         set_aside: Callable[[Instance, Exception], object] = _refuse,
     ) -> None:
         """`set_aside` is called for each instance that cannot be encoded and so is left out."""
         self._set_aside = set_aside
-        self._shared = ResponseCache[LookupQuery, EncodedLookup](answers=answers, size=size)
+        self._shared = ResponseCache[LookupQuery, EncodedLookup](size=size)
 
     def at_once(self, question: LookupQuery, lookup: Lookup) -> EncodedLookup | None:
         """Return the answer if it is cached or small; None if the caller must wait for it."""

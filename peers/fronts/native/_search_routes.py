@@ -215,8 +215,8 @@ class SearchRoutes:
     def __init__(self, catalog: Catalog, limits: NativeLimits) -> None:
         self._catalog = catalog
         self._limits = limits
-        self._states = ResponseCache[Hashable, _State](answers=8, size=32 * 1024 * 1024)
-        self._answers = ResponseCache[Hashable, EncodedList](answers=64, size=4 * 1024 * 1024)
+        self._states = ResponseCache[Hashable, _State](size=32 * 1024 * 1024)
+        self._answers = ResponseCache[Hashable, EncodedList](size=4 * 1024 * 1024)
 
     def routes(self) -> list[Route]:
         """Return the routes."""

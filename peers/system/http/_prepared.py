@@ -8,15 +8,13 @@ the same caches as the first time. So nothing here can become stale.
 from collections.abc import Callable
 from typing import NamedTuple
 
-from gossamer.gossip import BoundedMap
-
 from ._access_control import RemoteEnd
 from ._fast_path import PlainRequest
 from ._messages import Request, Response
+from ._response_cache import ResponseCache
 from ._router import RouteName, Scope
 
-_LIMIT = 512
-# With the limit above, the requests take under 2 MiB.
+_KEPT_BYTES = 16 * 1024 * 1024
 _REQUEST_BYTES = 1024
 
 
@@ -30,16 +28,21 @@ class Prepared(NamedTuple):
     scope: Callable[[Request], Scope]
     respond: Callable[[], Response | None]
 
+    @property
+    def size(self) -> int:
+        """The bytes that it takes, with its parsed parts."""
+        return 1024 + 2 * len(self.head.received)
+
 
 class PreparedRequests:
     """The prepared requests of one server; the oldest is dropped first."""
 
     def __init__(self) -> None:
-        self._by_bytes = BoundedMap[tuple[bytes, bool, bool, bool], Prepared](_LIMIT)
+        self._by_bytes = ResponseCache[tuple[bytes, bool, bool, bool], Prepared](size=_KEPT_BYTES)
 
     def find(self, received: bytes, client: RemoteEnd) -> Prepared | None:
         """Return the prepared request with exactly these bytes, if there is one."""
-        return self._by_bytes.get(_key(received, client))
+        return self._by_bytes.last(_key(received, client))
 
     def add(self, prepared: Prepared, client: RemoteEnd) -> None:
         """Keep a request, unless it is large."""
@@ -48,7 +51,7 @@ class PreparedRequests:
 
     def discard(self, prepared: Prepared, client: RemoteEnd) -> None:
         """Drop a request, unless it is gone already."""
-        self._by_bytes.pop(_key(prepared.head.received, client), None)
+        self._by_bytes.drop(_key(prepared.head.received, client))
 
 
 # The checks of `Host` and `Origin` depend on these properties of the connection.

@@ -10,8 +10,8 @@ from gossamer.gossip import BoundedMap
 
 # The room for answers that were asked for only once.
 ONCE_BYTES = 2 * 1024 * 1024
-# A question may have the text of a whole request line.
-_QUESTION_BYTES = 16 * 1024
+# The objects of a question and of its answer, without their texts.
+ENTRY_BYTES = 1024
 
 
 class Cacheable(Protocol):
@@ -30,20 +30,22 @@ type Making[Answer: Cacheable] = Generator[None, None, Answer]
 class ResponseCache[CacheKey: Hashable, Answer: Cacheable]:
     """A cache of answers by question.
 
-    It is bounded in number and in bytes, and drops the least recently used answer first.
+    It is bounded in bytes, which include the questions, and drops the least recently used answer
+    first. A limit in number would leave nothing to a gateway that reads more services in turn.
     The newest always stays: while it is sent, it needs its memory anyway.
     Answers to new questions share `ONCE_BYTES` until they are asked for again, so that a client
     with ever new names or filters leaves little behind.
     """
 
-    def __init__(self, *, answers: int = 1024, size: int = 64 * 1024 * 1024) -> None:
-        self._most = answers
+    def __init__(self, *, size: int = 64 * 1024 * 1024) -> None:
         self._most_bytes = size
         self._bytes = 0
         self._kept: OrderedDict[CacheKey, Answer] = OrderedDict()
+        self._sizes: dict[CacheKey, int] = {}
         # The sizes of the answers that were asked for only once, and the hashes of dropped ones.
-        self._once: dict[CacheKey, int] = {}
-        self._dropped = BoundedMap[int, None](answers)
+        self._once: OrderedDict[CacheKey, int] = OrderedDict()
+        self._once_bytes = 0
+        self._dropped = BoundedMap[int, None](size // ENTRY_BYTES)
         # Answers that are being built; each event is set at the end.
         self._under_way: dict[CacheKey, trio.Event] = {}
 
@@ -58,7 +60,7 @@ class ResponseCache[CacheKey: Hashable, Answer: Cacheable]:
             return None
         self._kept.move_to_end(question)
         if self._once:
-            self._once.pop(question, None)
+            self._once_bytes -= self._once.pop(question, 0)
         return kept
 
     def make_at_once(self, question: CacheKey, making: Making[Answer]) -> Answer | None:
@@ -69,7 +71,7 @@ class ResponseCache[CacheKey: Hashable, Answer: Cacheable]:
             next(making)
         except StopIteration as done:
             answer: Answer = done.value
-            self._keep(question, answer)
+            self.keep(question, answer)
             return answer
         making.close()
         return None
@@ -87,7 +89,7 @@ class ResponseCache[CacheKey: Hashable, Answer: Cacheable]:
                 continue
             ended = self._under_way[question] = trio.Event()
             try:
-                self._keep(question, made := await _finish(make()))
+                self.keep(question, made := await _finish(make()))
             finally:
                 del self._under_way[question]
                 ended.set()
@@ -95,26 +97,29 @@ class ResponseCache[CacheKey: Hashable, Answer: Cacheable]:
                 return made
         return kept
 
-    def _keep(self, question: CacheKey, answer: Answer) -> None:
+    def keep(self, question: CacheKey, answer: Answer) -> None:
+        """Cache an answer, in place of an earlier one."""
+        size = ENTRY_BYTES + len(repr(question)) + answer.size
         if question in self._kept:
-            self._drop(question)
+            self.drop(question)
         elif hash(question) not in self._dropped:
-            self._once[question] = answer.size + _QUESTION_BYTES
-        self._kept[question] = answer
-        self._bytes += answer.size
-        while len(self._kept) > 1 and (
-            len(self._kept) > self._most or self._bytes > self._most_bytes
-        ):
-            self._drop(next(iter(self._kept)))
-        while question in self._once and sum(self._once.values()) > ONCE_BYTES:
+            self._once[question] = size
+            self._once_bytes += size
+        self._kept[question], self._sizes[question] = answer, size
+        self._bytes += size
+        while len(self._kept) > 1 and self._bytes > self._most_bytes:
+            self.drop(next(iter(self._kept)))
+        while question in self._once and self._once_bytes > ONCE_BYTES:
             if (oldest := next(iter(self._once))) == question:
                 break
-            self._drop(oldest)
+            self.drop(oldest)
             self._dropped.keep(hash(oldest), None)
 
-    def _drop(self, question: CacheKey) -> None:
-        self._bytes -= self._kept.pop(question).size
-        self._once.pop(question, None)
+    def drop(self, question: CacheKey) -> None:
+        """Drop an answer, if it is cached."""
+        if self._kept.pop(question, None) is not None:
+            self._bytes -= self._sizes.pop(question)
+            self._once_bytes -= self._once.pop(question, 0)
 
 
 async def _finish[Answer: Cacheable](making: Making[Answer]) -> Answer:

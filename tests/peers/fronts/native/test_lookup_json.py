@@ -12,6 +12,7 @@ from gossamer.peers import Instance, Lookup
 from gossamer.peers.fronts.native._lookup_json import SLICE, AnswerCache, EncodedLookup, LookupQuery
 from gossamer.peers.model import Filter, InstanceJson, Reason
 from gossamer.peers.system.http import encode_json
+from gossamer.peers.system.http._response_cache import ENTRY_BYTES
 
 
 class Counted(Instance):
@@ -139,9 +140,14 @@ async def test_who_waits_goes_on_when_the_one_that_encoded_has_gone() -> None:
     await wait_all_tasks_blocked()
 
 
-def test_kept_answers_are_bounded_in_number() -> None:
+def room_for(answers: int) -> int:
+    """Return the bytes of so many empty answers, with their questions."""
+    return answers * (take(AnswerCache(), 1, lookup(7)).size + ENTRY_BYTES + len(repr(question(1))))
+
+
+def test_kept_answers_are_dropped_in_the_order_of_their_use() -> None:
     """The answer that was not used for the longest time is dropped."""
-    answers = AnswerCache(answers=3)
+    answers = AnswerCache(size=room_for(3))
     first = [take(answers, number, lookup(7)) for number in (1, 2, 3)]
     assert take(answers, 1, lookup(7)) is first[0]
     take(answers, 4, lookup(7))
@@ -153,7 +159,7 @@ def test_kept_answers_are_bounded_in_number() -> None:
 def test_kept_answers_are_bounded_in_bytes() -> None:
     """The newest answer stays, however large, because it is being sent."""
     size = take(AnswerCache(), 1, lookup(7)).size
-    answers = AnswerCache(size=2 * size)
+    answers = AnswerCache(size=room_for(2))
     first, second = (take(answers, number, lookup(7)) for number in (1, 2))
     assert [take(answers, number, lookup(7)) for number in (1, 2)] == [first, second]
     large = take(answers, 3, lookup(7, [instance(1)]))

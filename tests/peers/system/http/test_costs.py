@@ -58,8 +58,17 @@ def test_answers_to_ever_new_questions_share_a_small_room() -> None:
     assert [each for each in range(-1, 50) if shared.last(each)] == [-1, 48, 49]
 
 
-def test_questions_that_come_in_turns_are_all_cached_in_the_end() -> None:
+@pytest.mark.parametrize(("count", "size"), [(50, ONCE_BYTES // 3), (10_000, 4000)])
+def test_questions_that_come_in_turns_are_all_cached_in_the_end(count, size) -> None:
     shared = ResponseCache[int, Sized]()
-    for question in [*range(50), *range(50)]:
-        shared.find(question, lambda _: True) or shared.make_at_once(question, making())
-    assert all(shared.last(each) for each in range(50))
+    for question in [*range(count), *range(count)]:
+        shared.find(question, lambda _: True) or shared.make_at_once(question, making(size))
+    assert all(shared.last(each) for each in range(count))
+
+
+def test_long_questions_count_against_the_bytes() -> None:
+    shared = ResponseCache[str, Sized](size=100_000)
+    questions = [f"{number:016000}" for number in range(50)]
+    for question in questions:
+        shared.make_at_once(question, making(0))
+    assert [each for each in questions if shared.last(each)] == questions[-5:]

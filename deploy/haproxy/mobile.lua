@@ -17,7 +17,7 @@ core.register_service("mobile", "http", function(applet)
     end
     local orders, payments = ask("/orders/latest", headers), ask("/payments/open", headers)
     local page = '{"orders": ' .. orders .. ', "payments": ' .. payments .. '}'
-    applet:set_status(200)
+    applet:set_status(orders == "null" and payments == "null" and 502 or 200)
     applet:add_header("Content-Type", "application/json")
     applet:add_header("Content-Length", tostring(#page))
     applet:start_response()

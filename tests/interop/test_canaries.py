@@ -16,7 +16,14 @@ from vendors.xds_programs import ENVOY, Shop
 OLD, NEW = ("127.0.0.11", "127.0.0.12"), ("127.0.0.13", "127.0.0.14")
 # At 5 %, the bounds of 3 % and 7 % are five standard deviations away.
 CALLS = 3000
-GATEWAYS = ["haproxy-dns", "haproxy-runtime", "haproxy-agent", "nginx-resolve", "nginx-file"]
+GATEWAYS = [
+    "haproxy-dns",
+    "haproxy-runtime",
+    "haproxy-agent",
+    "nginx-resolve",
+    "nginx-file",
+    "traefik-file",
+]
 NACOS_PYTHON = BUILD / "nacos-python-0.1.17/bin/python"
 
 
@@ -54,7 +61,7 @@ def assert_shares(peer, gateway):
         *(pytest.param(kind, "near", marks=only_all) for kind in ("haproxy-dns", "nginx-resolve")),
     ],
 )
-def test_haproxy_and_nginx(site, kind, old_zone):
+def test_a_gateway_with_weights(site, kind, old_zone):
     if find_program(kind) is None:
         pytest.skip(f"needs {PROGRAMS[kind]}")
     for old, new in zip(OLD, NEW, strict=True):

@@ -6,7 +6,9 @@ One process serves all addresses, so it counts a request's attempts at all insta
 """
 
 import asyncio
+import ctypes
 import socket
+import struct
 import sys
 from collections import Counter, defaultdict
 
@@ -55,7 +57,7 @@ async def upload(request: Request):
     return len(await request.body())
 
 
-@api.api_route("/{service}/fault/{fault}/{key}", methods=["GET", "POST"])
+@api.api_route("/{service}/fault/{fault}/{key}", methods=["GET", "POST", "PUT"])
 async def fail(request: Request, fault: str, key: str):
     await request.body()
     attempts[key] += 1
@@ -65,7 +67,33 @@ async def fail(request: Request, fault: str, key: str):
         if attempts[key] > 1:
             return Response()
         request.scope["transport"].abort()
+    elif fault == "vanish-once":
+        if attempts[key] > 1:
+            return Response()
+        await asyncio.sleep(0.5)  # the kernel acknowledges the request
+        drop_packets(request.scope["transport"].get_extra_info("socket"))
+        await request.receive()
+    elif fault == "slow":
+        await asyncio.sleep(float(request.query_params["seconds"]))
+        return Response()
+    elif fault == "chunked-502":
+        return StreamingResponse(error_page(), status_code=502)
     return Response(status_code=500)
+
+
+async def error_page():
+    yield "Bad "
+    await asyncio.sleep(0.1)  # a gateway flushes the first part
+    yield "Gateway"
+
+
+def drop_packets(connection):
+    """Attach the socket filter "return 0", so that the host seems to have lost its power."""
+    program = ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))
+    attach_filter = 26
+    connection.setsockopt(
+        socket.SOL_SOCKET, attach_filter, struct.pack("HP", 1, ctypes.addressof(program))
+    )
 
 
 @api.get("/attempts/{key}")
@@ -115,7 +143,10 @@ async def app(scope, receive, send):
 if __name__ == "__main__":
     addresses = [address.split(":") for address in sys.argv[1:]]
     # A POST that meets the close of an idle connection would fail by chance.
-    config = uvicorn.Config(app, lifespan="off", log_level="warning", timeout_keep_alive=3600)
+    # Pings would hide that a gateway cuts an idle WebSocket.
+    config = uvicorn.Config(
+        app, lifespan="off", log_level="warning", timeout_keep_alive=3600, ws_ping_interval=None
+    )
     uvicorn.Server(config).run(
         [socket.create_server((host, int(port))) for host, port in addresses]
     )

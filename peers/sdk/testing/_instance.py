@@ -54,6 +54,7 @@ class InstanceFields(TypedDict, total=False):
     region_address: str | None
     zone_from: str | None
     registered_with: str | None
+    region_canary: str | None
 
 
 def make_instance(service: str = "orders", **fields: Unpack[InstanceFields]) -> Instance:

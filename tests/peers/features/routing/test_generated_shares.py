@@ -6,6 +6,7 @@ pytest.importorskip("google.protobuf")
 
 import struct
 from collections import Counter
+from dataclasses import replace
 from random import Random
 
 from gossamer.cli.gateways._haproxy import servers_of
@@ -57,6 +58,11 @@ def generate(seed):
     ]
     canary = rng.choice([None, *(Canary("v2", percent) for percent in (0, 0, 5, 50, 100))])
     return Lookup("orders", sorted(instances, key=tier_of)), canary, rng.choice([None, "a"])
+
+
+def exported(found, canary):
+    rule = None if canary is None else str(canary)
+    return Lookup("orders", [replace(each, region_canary=rule) for each in found])
 
 
 def as_shares(weights):
@@ -130,7 +136,7 @@ def first_priority(assignment):
 
 
 def xds_http(found, canary, zone):
-    usable, _ = one_per_address(found)
+    usable, _ = one_per_address(found, canary)
     share, shares = canary.percent / 100 if canary else 0, Counter()
     for name, part in (("orders", 1 - share), ("orders" + CANARY, share)):
         called = first_priority(assign(name, usable, zone or "", canary, region=""))
@@ -141,7 +147,7 @@ def xds_http(found, canary, zone):
 def xds_tcp(found, canary, zone):
     if canary is None:
         return xds_http(found, canary, zone)
-    shared = share_connections(one_per_address(found)[0], zone or "", canary)
+    shared = share_connections(one_per_address(found, canary)[0], zone or "", canary)
     return first_priority(assign("orders", *shared, region=""))
 
 
@@ -156,8 +162,7 @@ PREFER_A_ZONE = [dns_a, dns_srv, dns_srv_without_priorities, xds_http, xds_tcp]
 WITHOUT_WEIGHTS = [dns_a, statuses]
 
 
-def check(translate, found, canary, zone):
-    expected, got = by_the_rule(found, canary), translate(found, canary, zone)
+def check(translate, got, expected, found, canary, zone):
     with_ip = {each.port for each in found if each.ip}
     if with_ip and with_ip.isdisjoint(expected) and translate not in (dns_srv, statuses):
         # The caller must get an address, but never one of a worse rank or version than it needs.
@@ -180,15 +185,22 @@ def check(translate, found, canary, zone):
 
 
 @pytest.mark.parametrize(
-    "seeds", [range(1000), pytest.param(range(1000, 10_000), marks=pytest.mark.outside_ci)]
+    "seeds", [range(600), pytest.param(range(600, 10_000), marks=pytest.mark.outside_ci)]
 )
 def test_each_translation_follows_the_rule(seeds):
     differences = {}
     for seed in seeds:
-        service = generate(seed)
+        found, canary, zone = generate(seed)
+        rule = canary
+        # Another region's rule comes with its instances, and yields to that of the caller's region.
+        if seed % 4 == 0:
+            found, canary, zone = exported(found, canary), None, None
+        elif seed % 4 == 1 and canary is not None:
+            found = exported(found, Canary("v1", 30))
+        expected = by_the_rule(exported(found, None), rule)
         for translate in (*TAKE_NAMES, *NEED_AN_IP):
             try:
-                check(translate, *service)
+                check(translate, translate(found, canary, zone), expected, found, rule, zone)
             except AssertionError as error:
                 differences.setdefault(translate.__name__, f"seed {seed}: {error}")
     assert not differences

@@ -620,6 +620,34 @@ def test_the_mesh_soon_accepts_a_peer_whose_counters_are_restored(is_outbid):
     assert not any(peer.gossip.inside.paths.faults for peer in peers)
 
 
+@pytest.mark.parametrize("peers", [2, 4])
+@pytest.mark.parametrize("before", ["removed", "renewed"])
+def test_a_restored_peer_returns_without_streams(before, peers):
+    """No accusation reaches a removed peer, and one soon after a renewal brings no new salt."""
+    mesh, _, (*others, restored) = keyed_mesh(ring(ONE), peers=peers)
+    context = restored.gossip.inside.context
+    context.seal._lasting.counter += 100_000
+    mesh.run_for(10.0)
+    if before == "removed":
+        mesh.cut(others, [restored])
+        restored.pause()
+        mesh.run_for(40.0)
+        assert others[0].gossip.remove(restored.name, mesh.now)
+        mesh.run_for(5.0)
+        mesh.heal()
+    else:
+        context.outbox._renewed_at = mesh.now
+    context.seal._lasting.counter = 0
+    mesh.cut_one_way(others, [restored], kind="stream")
+    mesh.cut_one_way([restored], others, kind="stream")
+    if before == "removed":
+        restored.resume()
+    mesh.run_for(45.0)
+
+    assert total(others, "refused_replay")
+    assert mesh.complete()
+
+
 # Full disks and invalid records
 
 

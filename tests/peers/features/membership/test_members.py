@@ -65,7 +65,7 @@ async def test_each_member_has_the_release_of_its_present_process(
     async with open_town() as town:
         first, second = await town.start_many(2)
         assert shown(first, "p2").release == first.info().release == __version__
-        for version, release in (("new", None), ("0.10.1", "0.10.1")):
+        for version, release in (("new", None), ("9.10.1", "9.10.1")):
             second.abort()
             await until(lambda: shown(first, "p2").status == "dead", 30)
             monkeypatch.setattr("gossamer.peers.runtime.peer._build.__version__", version)

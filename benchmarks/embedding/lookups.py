@@ -27,6 +27,7 @@ from benchmarks.support.checkouts import Side, compared
 from benchmarks.support.options import argument_parser
 from benchmarks.support.report import quantile
 from gossamer import PeerConfig, open_peer, run_in_thread
+from gossamer.balance import Balancer
 
 SERVICE = "s500"
 LOOPS = 100
@@ -47,11 +48,7 @@ async def microseconds(call: Callable[[str], object]) -> float:
 
 
 def balanced(peer: Any) -> dict[str, Callable[[str], object]]:
-    """Return a balanced call by each policy; nothing if this checkout has no balancers."""
-    try:
-        from gossamer.balance import Balancer
-    except ImportError:
-        return {}
+    """Return a balanced call by each policy."""
 
     def calls(policy: Any) -> Callable[[str], object]:
         balancer = Balancer(peer, SERVICE, policy=policy)
@@ -68,11 +65,6 @@ def balanced(peer: Any) -> dict[str, Callable[[str], object]]:
 
 async def first_calls() -> dict[str, float]:
     """Return the time of the first call after an instance came, with few and many instances."""
-    try:
-        from gossamer.balance import Balancer
-    except ImportError:
-        return {}
-
     found = {}
     async with open_peer(PeerConfig(name="asked", bind="127.0.0.1:0", http=None)) as peer:
         for instances in (10, 1000):

@@ -45,8 +45,8 @@ REAL = "real"
 LARGE_SERVICE = "service-0"
 """It has an instance at each of the first `LARGE` members; other services have about 100."""
 LARGE = 1000
-# A peer admits no member that lacks the capabilities of the oldest release.
-TAIL = encode([int(OWN_CAPABILITIES), 0, 0, None, None, "light"])
+# A peer admits no member that has neither a release's number nor these bits.
+TAIL = encode([OWN_CAPABILITIES, 0, 0, None, None, "light"])
 COPIES = 3
 MEMBERS_IN_A_PROCESS = 4000
 MESH_ID = 1

@@ -42,12 +42,11 @@ class OneNode(Story):
         _await_right_calls()
 
     def _upgrade(self):
-        # The last release's peer stops without a pause, and its DaemonSet has no surge.
-        with self._judged("upgrade from the last release", may_fail=True):
+        with self._judged("upgrade from the last release"):
             _helm("upgrade", ROOT / CHART, "--reuse-values")
-        with self._judged("rollback to the last release", may_fail=True):
+        with self._judged("rollback to the last release"):
             run("helm", "rollback", "gossamer")
-        with self._judged("upgrade from the last release, again", may_fail=True):
+        with self._judged("upgrade from the last release, again"):
             _helm("upgrade", ROOT / CHART, "--reuse-values")
 
     def _rotation(self):

@@ -40,8 +40,8 @@ class RecordingSeal(KeyedSeal):
 
     sealed: list[bytes]
 
-    def seal(self, body, to_epoch, *reader):
-        self.sealed.append(super().seal(body, to_epoch, *reader))
+    def seal(self, body, to_epoch):
+        self.sealed.append(super().seal(body, to_epoch))
         return self.sealed[-1]
 
     def seal_frame(self, body: bytes, to_epoch: int, bound: bytes = b"") -> bytes:

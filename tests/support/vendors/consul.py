@@ -70,7 +70,7 @@ async def open_client(
         registry=peer,
         delete_unseen=peer.kv._delete_unseen,
         small_indexes=peer.config.consul_small_indexes,
-        **({"is_central": True} if getattr(peer.config, "consul_central", False) else {}),
+        is_central=peer.config.consul_central,
     )
     front = module(".system.http").HttpFront([mount], name="consul", access=access)
     async with serve_lab(front.server(peer)) as lab, trio.open_nursery() as nursery:

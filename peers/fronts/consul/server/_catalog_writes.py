@@ -46,7 +46,7 @@ from ._mapping import (
 )
 from ._node_checks import NodeChecks
 from ._node_index import CHECKS, check_record, node_record
-from ._nodes import Nodes
+from ._nodes import STANDS_IN, Nodes
 from ._requests import Steps, read_fields_of
 
 
@@ -264,7 +264,8 @@ class CatalogWrites:
             raise HttpError(403, f"{shorten(node)} is a live peer: give a ServiceID", "node")
         entries, found = self._index.entries(namespace, node), []
         of_peers = chain(self._nodes.instances(namespace), self._nodes.each_lost(namespace))
-        for each in entries if peer is None else of_peers:
+        is_extra = wanted and STANDS_IN in node and not entries  # see `Nodes.of`
+        for each in of_peers if peer is not None or is_extra else entries:
             if self._is_on(each, node, wanted):
                 found.append(each)
             yield

@@ -133,3 +133,10 @@ async def test_a_peer_that_joins_later_lists_a_dead_hosts_services(
         await later.joined()
         await trio.sleep(3)
         assert await check_agreement(client) == count
+
+
+async def test_the_catalog_has_the_locality_and_the_socket_path(client, autojump_clock):
+    locality = {"Region": "eu", "Zone": "a"}
+    await client.register(Name="web", Locality=locality, SocketPath="/run/web.sock")
+    (entry,) = await client.read("catalog/service/web")
+    assert (entry["ServiceLocality"], entry["ServiceSocketPath"]) == (locality, "/run/web.sock")

@@ -197,3 +197,29 @@ async def test_a_service_with_a_ttl_moves_to_the_peer_at_which_it_registers(
                 await trio.sleep(5)
                 await one.done("agent/check/pass/service:web")
                 assert [each.owner for each in peer.lookup("web")] == [owner]
+
+
+async def test_a_report_has_applied_when_it_is_acknowledged(peer, client, autojump_clock):
+    await client.register(Name="web", Port=80, Check={"TTL": "10s"})
+    for word, status in [("pass", "passing"), ("fail", "critical"), ("warn", "warning")] * 10:
+        await client.done(f"agent/check/{word}/service:web")
+        assert (await client.read("agent/checks"))["service:web"]["Status"] == status
+    (instance,) = peer.lookup("web")
+    for status, is_up in [("critical", False), ("passing", True)]:
+        peer.report_check("web", instance.id, "service:web", status)
+        assert bool(peer.lookup("web")) == is_up, "no task has run in between"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("turns", range(8))
+async def test_a_report_at_the_end_of_the_ttl_counts(turns, peer, autojump_clock):
+    peer.register("web", id="w", port=80, checks=[{"ttl": "10s"}])
+    peer.report_check("web", "w", "ttl", "passing")
+    await trio.sleep(10)
+    for _ in range(turns):  # the check's task is at another step each time
+        await trio.lowlevel.checkpoint()
+    peer.report_check("web", "w", "ttl", "passing")
+    await trio.sleep(9)
+    assert peer.lookup("web")
+    await trio.sleep(2)
+    assert not peer.lookup("web")

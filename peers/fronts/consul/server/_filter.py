@@ -54,6 +54,7 @@ IN_CATALOG: Mapping[Any, Any] = {
     "ServiceProxy": _PROXY, "ServiceConnect": _CONNECT,
 }  # fmt: skip
 ENTRY: Mapping[Any, Any] = {"Node": NODE, "Service": SERVICE, "Checks": [CHECK]}
+MEMBER: Mapping[Any, Any] = {"Name": str, "Addr": str, "Port": int, "Tags": _TEXTS, "Status": int}
 
 _LENGTH_MOST = 4096
 _DEPTH_MOST = 32

@@ -16,6 +16,7 @@ from gossamer.peers.system.http import (
 )
 
 from ._documents import node_id
+from ._filter import MEMBER, read_filter
 from ._mapping import Document
 from ._nodes import Nodes, OwnRegistry
 from ._requests import Steps, done, read_flag, read_query
@@ -92,11 +93,14 @@ class SelfHandlers:
 
     def show_members(self, request: Request) -> Steps:
         """Return the members of the mesh; there are none of other datacenters."""
-        if read_flag(read_query(request), "wan"):
+        query = read_query(request)
+        fits = read_filter(query.get("filter", ""), MEMBER)
+        if read_flag(query, "wan"):
             return json_response([])
         pieces = []
         for each in self._registry.each_member():
-            pieces.append(encode_json(self._show_member(each)))
+            if fits(member := self._show_member(each)):
+                pieces.append(encode_json(member))
             yield
         return Response(200, b"[%b]" % b",".join(pieces))
 

@@ -1,6 +1,9 @@
 """The datacenter, and what a peer says about itself."""
 
+from urllib.parse import quote
+
 import pytest
+import trio
 from trio.testing import MockClock
 from vendors.consul import Client, open_client
 from virtual.whole_peers import Town
@@ -67,3 +70,18 @@ async def test_the_agent_has_the_fields_of_nomads_fingerprint(
     assert agent["Member"]["Tags"]["segment"] == ""
     closed = {"ConnectEnabled": False, "GRPCPort": -1, "DNSPort": -1, "DNSAddrs": []}
     assert closed.items() <= agent["DebugConfig"].items()
+
+
+async def test_a_filter_selects_members(town, client, autojump_clock):
+    other = await town.start(2)
+    await other.joined()
+    await trio.sleep(2)
+
+    async def names(condition):
+        found = await client.read(f"agent/members?filter={quote(condition)}")
+        return sorted(member["Name"] for member in found)
+
+    assert await names("Name == p2") == await names('Addr != "10.0.0.1"') == ["p2"]
+    assert await names("Status == 1 and Port == 7940 and Tags.dc == dc1") == ["p1", "p2"]
+    assert await names("Status == 4") == []
+    assert (await client.get("agent/members?filter=Node==p2")).status == 400

@@ -8,7 +8,7 @@ from typing import Protocol
 
 import trio
 
-from gossamer.peers.model import CheckTarget, check_port, clean_address, format_address
+from gossamer.peers.model import CheckTarget, check_port, clean_address, format_address, numeric
 
 
 class CheckFailed(Exception):
@@ -88,6 +88,13 @@ class CheckWrapper:
     __slots__ = ()
 
     check: object
+
+
+def known_ip(address: str, ip: object) -> str | None:
+    """Return the IP address of an instance, if no resolver is needed; `ip` is that of its name."""
+    if f".{address.lower().rstrip('.')}".endswith(".localhost"):
+        return "127.0.0.1"
+    return numeric(address) or (numeric(ip) if isinstance(ip, str) else None)
 
 
 def show(host: str, port: int) -> str:

@@ -33,7 +33,7 @@ from gossamer.peers.model import (
     numeric,
 )
 
-from ._base import CheckAddress, CheckFailed, CheckWrapper
+from ._base import CheckAddress, CheckFailed, CheckWrapper, known_ip
 from ._consul_kinds import ExtendedCheck
 from ._definition import INTERVAL_LEAST, READING
 from ._grpc import GrpcCheck
@@ -60,9 +60,7 @@ def write_portable(
     Raises `BadInput` with the name of a check that cannot move.
     """
     address = clean_address(address)
-    literal = numeric(address) or (numeric(ip) if isinstance(ip, str) else None)
-    if f".{address.lower()}".endswith(".localhost"):
-        literal = "127.0.0.1"
+    literal = known_ip(address, ip)
     for plan in plans:
         why = _obstacle(_plain(plan.check), address) or (literal and _refusal(literal, home))
         if plan.consul and not why:

@@ -1,8 +1,10 @@
 """Tokens, and requests that a peer refuses."""
 
+from functools import partial
 from pathlib import Path
 
 import pytest
+import trio
 from trio.testing import MockClock
 from vendors.consul import Client, open_client
 from virtual.whole_peers import Town
@@ -122,3 +124,85 @@ async def test_a_kept_list_is_only_for_those_who_may_read_all_of_it(
             peer.kv.put("other", value)
             assert [await count("secret/", letter) for letter in "aw"] == [1, 403]
             assert [await count(RULES, letter) for letter in "awa"] == [2, 1, 2]
+
+
+@pytest.fixture
+async def own_token(town, tmp_path):
+    """Yield a function that sends a request with the token of `web` to the peer at 10.0.0.1."""
+    file = tmp_path / "tokens"
+    file.write_text(TOKENS)
+    file.chmod(0o600)
+    access = Authenticator(PeerConfig(name="p1", http_token_file=file))
+    peer = await town.start(1)
+    async with open_client(peer, access) as client:
+
+        async def register(route, check, **service):
+            put = partial(client.put, X_Consul_Token="w" * 24)
+            service = {"Name": "web", "Port": 8085, **service}
+            check = {"Name": "c", "Interval": "1s", **check}
+            if route == "service":
+                return (await put("agent/service/register", {**service, "Check": check})).status
+            assert (await put("agent/service/register", service)).status == 200
+            return (await put("agent/check/register", {**check, "ServiceID": "web"})).status
+
+        register.peer = peer
+        yield register
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("route", ["service", "check"])
+@pytest.mark.parametrize(
+    ("check", "goal"),
+    [
+        ({"HTTP": "http://localhost:8085/health?deep"}, "GET http://10.0.0.1:8085/health: 200"),
+        ({"HTTP": "HTTP://LocalHost:8085"}, "GET http://10.0.0.1:8085/: 200"),
+        ({"HTTP": "http://[::1]:8085//db:1/"}, "GET http://10.0.0.1:8085//db:1/: 200"),
+        ({"HTTP": "http://0.0.0.0:8085/"}, "GET http://10.0.0.1:8085/: 200"),
+        ({"HTTP": "http://10.0.0.1:8085/"}, "GET http://10.0.0.1:8085/: 200"),
+        ({"TCP": "127.0.0.1:8085"}, ""),
+        ({"TCP": ":8085"}, ""),
+    ],
+)
+async def test_a_token_may_check_its_own_port_which_is_never_at_loopback(
+    route, check, goal, town, own_token, autojump_clock
+):
+    endpoint = await town.network.host("10.0.0.1").bind("10.0.0.1", 8085)
+    assert await own_token(route, check) == 200
+    with trio.fail_after(5):
+        stream, _ = await endpoint.accept()
+    async with stream:
+        if "HTTP" in check:
+            assert (b"?deep " in await stream.receive_some()) == ("?" in check["HTTP"])
+            await stream.send_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+        await trio.sleep(0.1)
+    (instance,) = own_token.peer.lookup("web")
+    assert goal in instance.checks[0].output
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("route", ["service", "check"])
+@pytest.mark.parametrize(
+    ("check", "service", "status"),
+    [
+        ({"HTTP": "https://localhost:8085/", "TLSSkipVerify": True}, {}, 200),
+        ({"HTTP": "http://localhost/"}, {"Port": 80}, 200),
+        ({"HTTP": "http://localhost:8085/"}, {"Address": "10.0.0.1"}, 200),
+        ({"H2PING": "localhost:8085"}, {}, 200),
+        ({"UDP": "localhost:8085"}, {}, 200),
+        ({"HTTP": "http://localhost:8500/"}, {}, 403),
+        ({"HTTP": "http://localhost/"}, {}, 403),
+        ({"HTTP": "http://10.0.0.1:8500/"}, {}, 403),
+        ({"HTTP": "http://10.0.0.2:8085/"}, {}, 403),
+        ({"HTTP": "http://localhost:8085@10.0.0.2:8085/"}, {}, 403),
+        ({"HTTP": "http://localhost:8085/", "Method": "POST"}, {}, 403),
+        ({"TCP": "localhost:22"}, {}, 403),
+        ({"TCP": "10.0.0.2:8085"}, {}, 403),
+        ({"HTTP": "http://localhost:8085/"}, {"Address": "10.0.0.2"}, 403),
+        ({"HTTP": "http://127.0.0.1:8085/"}, {"Address": "127.0.0.1"}, 403),
+        ({"HTTP": "http://localhost:8085/"}, {"Address": "localhost"}, 403),
+    ],
+)
+async def test_a_token_checks_no_other_port_or_host(
+    route, check, service, status, own_token, autojump_clock
+):
+    assert await own_token(route, check, **service) == status

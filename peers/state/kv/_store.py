@@ -88,11 +88,8 @@ class KeyValueStore:
         return self._keyspace.stamp(self._keyspace.spellings(key)[0])
 
     def lacks_stored_keys(self) -> bool:
-        """Return whether this peer awaits the keys of a disk, and shows none from its own.
-
-        A peer that shows its own disk nearly always has all keys, and may wait for 15 minutes.
-        """
-        return awaits_keys(self._mesh.reasons) and not self._replica.recovery.shows_disk
+        """Return whether this peer awaits the keys of a disk, and may lack many of them."""
+        return awaits_keys(self._mesh.reasons) and not self._replica.recovery.shows_latest_disk
 
     def keys(self, prefix: str = "") -> list[str]:
         """Return the keys that begin with a prefix, in order."""

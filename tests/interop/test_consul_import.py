@@ -1,6 +1,7 @@
 """`gossamer import` with a real Consul agent, as consul.md describes."""
 
 import json
+import subprocess
 from base64 import b64decode
 from collections.abc import Iterator
 from functools import partial
@@ -13,7 +14,7 @@ from real.importing import await_event, importing
 from real.needed import only_all
 from real.ports import free_address
 from real.processes import Peers, RunningPeer, eventually, meanwhile
-from vendors.consul_programs import Agent, address, agent_in, ask, needs_consul
+from vendors.consul_programs import NODE, Agent, address, agent_in, ask, needs_consul
 from vendors.eureka_programs import Program
 
 pytestmark = needs_consul
@@ -223,3 +224,37 @@ def test_what_peers_lack_is_named_before_anyone_moves(agent: Agent, peers: Peers
     assert "live sessions: rabbitmq on node-1" in sessions
     assert "prepared queries: nearest-db" in queries
     assert "config entries: service-defaults web" in entries
+
+
+def test_a_caller_that_selects_by_node_metadata_fails_no_lookup(tmp_path, peers):
+    """The printed request runs as it is, and its metadata outlasts the import and a restart."""
+    metadata = {"rack": "r1", "owner": "Zoë's $team"}
+    settings = [f"-node-meta={key}:{value}" for key, value in metadata.items()]
+    front = free_address()
+    options = "--consul", front, "--data-dir", str(tmp_path / "state")
+    peer = peers.start(NODE, *options)
+
+    def selected(server):
+        found = ask(server, "GET", "/v1/health/service/web?passing&node-meta=rack:r1").json
+        return [each["Service"]["Port"] for each in found]
+
+    with agent_in(tmp_path, *settings) as agent:
+        register(agent, "web")
+        eventually(lambda: selected(agent.http) == [8080], LIMIT)
+        trial = gossamer("import", f"consul://{agent.http}", "--once", http=peer.http)
+        (request,) = (line for line in trial.err.splitlines() if line.startswith("curl "))
+        assert subprocess.check_output(["sh", "-c", request], timeout=LIMIT) == b"true"
+        with (
+            importing(f"consul://{agent.http}", peer, "--keep", "1") as command,
+            meanwhile({"web": partial(selected, front)}),
+        ):
+            service = json.dumps({"Name": "web", "Port": 8080})
+            assert ask(front, "PUT", "/v1/agent/service/register", service).status == 200
+            put(agent, "agent/service/deregister/web")
+            eventually(lambda: sources(peer, "web") == ["http"], LIMIT)
+            agent.kill()
+            assert command.wait(LIMIT) == 0
+    peer.kill()
+    peers.start(NODE, *options)
+    assert selected(front) == [8080]
+    assert ask(front, "GET", "/v1/agent/self").json["Meta"] == metadata

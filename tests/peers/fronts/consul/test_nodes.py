@@ -262,3 +262,29 @@ async def test_a_check_of_the_node_in_a_file_runs_until_its_file_is_gone(
         await until(lambda: not peer.lookup("web"), 1)
         (tmp_path / "disk.json").unlink()
         await until(lambda: peer.lookup("web"), 5)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("end", ["request_leave", "abort"])
+@pytest.mark.parametrize("size", [1, 2])
+async def test_the_metadata_of_a_peer_survives_its_restart(
+    size, end, town, tmp_path, autojump_clock
+):
+    peer = await town.start(1, data_dir=tmp_path)
+    if size == 2:
+        await (await town.start(2)).joined()
+    async with open_client(peer) as client:
+        node = {"Node": "p1", "Address": "10.0.0.1", "NodeMeta": {"rack": "r1"}}
+        await client.done("catalog/register", node)
+        await client.register(Name="web", Port=80)
+    await trio.sleep(3)
+    getattr(peer, end)()
+    await peer.left()
+    await trio.sleep(30)
+    async with open_client(await town.start(1, data_dir=tmp_path)) as client:
+        await client.register(Name="web", Port=80)
+        for second in range(30):
+            reply = await client.get("health/service/web?node-meta=rack:r1")
+            if reply.status == 200 or second > 10:  # an error until it has met its mesh
+                assert [entry["Node"]["Meta"] for entry in reply.json] == [{"rack": "r1"}]
+            await trio.sleep(1)

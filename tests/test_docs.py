@@ -134,7 +134,7 @@ def test_settings_in_the_pages_are_accepted(page: str, tmp_path: Path) -> None:
     assert PeerConfig.from_toml(tmp_path / "peer.toml") != PeerConfig()
 
 
-@pytest.mark.parametrize("page", ["consul.md", "eureka.md", "nacos.md"])
+@pytest.mark.parametrize("page", ["consul-api.md", "eureka.md", "nacos.md"])
 def test_each_difference_from_another_registry_has_its_patterns(page: str) -> None:
     """When you change the subject of a row, change it in tests/interop/differences.toml too."""
     assert known_differences(page)

@@ -143,7 +143,7 @@ def test_peers_answer_as_a_real_agent(agent: Agent, peer: RunningPeer) -> None:
             # So that a pattern can allow a difference for one endpoint alone.
             endpoint = re.split(r"[/? ]", line.partition("/v1/")[2])[0]
             seen.setdefault(f"{line}: {difference} at /{endpoint}", f"\n   {theirs}\n   {ours}")
-    listed = known_differences("consul.md")
+    listed = known_differences("consul-api.md")
     unlisted = [
         f"{name}{answers}"
         for name, answers in seen.items()

@@ -6,7 +6,7 @@ Instead the check loses its host and port, and goes to where the instance's call
 """
 
 from typing import Any, cast
-from urllib.parse import urlsplit
+from urllib.parse import SplitResult, urlsplit
 
 from gossamer.peers.fronts.consul.codec import is_local
 from gossamer.peers.model import CheckDefinition, Registration, numeric
@@ -38,11 +38,14 @@ def _without_host(check: SentCheck, service: Registration, peer_address: str) ->
     is_here = is_local(host) or (service.address is None and numeric(host) == peer_address)
     if not is_here or port != service.port or url.username is not None:
         return check
-    if kind == "http" and url.scheme in _DEFAULT_PORTS:
+    return check._replace(definition=cast("CheckDefinition", fields | _native_target(kind, url)))
+
+
+def _native_target(kind: str, url: SplitResult) -> dict[str, object]:
+    """Return the fields for a target without its host and port; none if it has no such form."""
+    if kind == "http":
         path = (url.path or "/") + (f"?{url.query}" if url.query else "")
-        fields |= {"http": path, "tls": url.scheme == "https"}
-    elif kind != "http" and url.path in {"", "/"}:
-        fields[kind] = True
-    elif kind == "grpc" and {":", "/"}.isdisjoint(name := url.path[1:]):
-        fields[kind] = name
-    return check._replace(definition=cast("CheckDefinition", fields))
+        return {"http": path, "tls": url.scheme == "https"} if url.scheme in _DEFAULT_PORTS else {}
+    if not (grpc_service := url.path[1:]):
+        return {kind: True}
+    return {kind: grpc_service} if kind == "grpc" and {":", "/"}.isdisjoint(grpc_service) else {}

@@ -180,6 +180,7 @@ async def test_a_token_may_check_its_own_port_which_is_never_at_loopback(
 
 
 @pytest.mark.long
+@pytest.mark.extras
 @pytest.mark.parametrize("route", ["service", "check"])
 @pytest.mark.parametrize(
     ("check", "service", "status"),
@@ -189,6 +190,8 @@ async def test_a_token_may_check_its_own_port_which_is_never_at_loopback(
         ({"HTTP": "http://localhost:8085/"}, {"Address": "10.0.0.1"}, 200),
         ({"H2PING": "localhost:8085"}, {}, 200),
         ({"UDP": "localhost:8085"}, {}, 200),
+        ({"GRPC": "localhost:8085/shop.Orders"}, {}, 200),
+        ({"GRPC": "localhost:8085/db:5432"}, {}, 403),
         ({"HTTP": "http://localhost:8500/"}, {}, 403),
         ({"HTTP": "http://localhost/"}, {}, 403),
         ({"HTTP": "http://10.0.0.1:8500/"}, {}, 403),

@@ -589,3 +589,91 @@ def test_plain_text_never_replaces_an_encrypted_value(refused, peer, tmp_path: P
     )
     expect(dialog.get_by_role("button")).to_have_text(["Close"])
     assert (sent, value(peer, "k")) == (["PUT"], encrypted)
+
+
+# Actions with two writes, and requests that are under way
+
+NEAREST, TO_US = 'failover = "nearest"', 'failover = "us"'
+
+
+def both_rules(peer):
+    return value(peer, RULES), value(peer, FAILOVER)
+
+
+def ask_to_remove_rules(page, peer):
+    write(peer, RULES, CANARY)
+    write(peer, FAILOVER, NEAREST)
+    visit(page, peer, "services/orders")
+    dialog = ask(page, "Remove rules")
+    expect(dialog.locator("pre")).to_have_text(f"{CANARY}\n{NEAREST}")
+    return dialog
+
+
+def write_before_the_page(page, peer, key, text):
+    """Let another write win against the page's next one to this key."""
+
+    def overtake(route):
+        if route.request.method == "PUT":
+            write(peer, key, text)
+        route.continue_()
+
+    page.route(f"**/v1/kv/{key}*", overtake)
+
+
+def test_rules_are_removed_only_as_they_were_shown(page, peer):
+    dialog = ask_to_remove_rules(page, peer)
+    write(peer, FAILOVER, TO_US)
+    press(dialog, "Remove rules")
+    expect(dialog.get_by_role("alert")).to_contain_text("changed meanwhile")
+    expect(dialog.get_by_role("alert")).to_contain_text(TO_US)
+    assert both_rules(peer) == (CANARY, TO_US)
+    press(dialog, "Remove rules")
+    becomes(lambda: both_rules(peer), ("none", "none"))
+
+    write(peer, FAILOVER, NEAREST)
+    press(page, "Undo")
+    expect(page.locator(".toast.bad")).to_contain_text("not done. Someone has changed the failover")
+    assert both_rules(peer) == ("none", NEAREST)
+
+
+@pytest.mark.parametrize("verb", ["removed", "restored"])
+def test_half_an_action_is_named(refused, peer, verb):
+    dialog = ask_to_remove_rules(refused, peer)
+    if verb == "restored":
+        press(dialog, "Remove rules")
+        expect(refused.locator(".toast")).to_contain_text("done")
+    write_before_the_page(refused, peer, FAILOVER, TO_US)
+    press(refused, "Undo" if verb == "restored" else "Remove rules")
+    expect(refused.locator(".toast.bad")).to_contain_text(
+        f"{verb} the rules within the region, but not the failover rule."
+    )
+    assert both_rules(peer) == (CANARY if verb == "restored" else "none", TO_US)
+    refused.unroute_all(behavior="ignoreErrors")
+
+
+def test_a_lone_failover_rule_is_shown_and_removed(page, peer):
+    write(peer, FAILOVER, NEAREST)
+    visit(page, peer, "services/orders")
+    expect(page.locator("main")).to_contain_text(f"Across regions: {NEAREST}")
+    act(page, "Remove rules", "Remove rules")
+    becomes(lambda: both_rules(peer), (None, "none"))
+    undo(page)
+    assert both_rules(peer) == (None, NEAREST)
+
+
+def test_a_sent_request_never_looks_cancelled(refused, peer):
+    write(peer, "k", "old")
+    refused.goto(f"http://{peer.http}/#/keys/k")
+    dialog = ask(refused, "Delete")
+    peer.signal(signal.SIGSTOP)
+    try:
+        press(dialog, "Delete it")
+        expect(dialog).to_contain_text("The request is already sent")
+        press(dialog, "Close")
+        expect(refused.locator(".toast")).to_contain_text("Delete k: already sent")
+        refused.evaluate("location.hash = '#/'")
+        expect(refused.locator(".verdict h1")).to_contain_text("Last known", timeout=12_000)
+    finally:
+        peer.signal(signal.SIGCONT)
+    expect(refused.locator(".toast")).to_contain_text("Delete k: done")
+    assert value(peer, "k") is None

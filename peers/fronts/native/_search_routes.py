@@ -13,11 +13,12 @@ from functools import partial
 from heapq import merge
 from itertools import chain
 from operator import attrgetter, itemgetter
-from typing import Annotated, Any, NamedTuple, TypedDict
+from typing import Annotated, Any, NamedTuple, NotRequired, TypedDict
 
 import trio
 
 from gossamer.peers.model import (
+    FAILOVER,
     DoubtJson,
     Instance,
     InstanceJson,
@@ -42,6 +43,7 @@ from gossamer.peers.system.http import (
     encode_json,
 )
 
+from ._no_calls import NoCalls
 from ._read_routes import INDEX, EncodedList, read_index, respond
 from ._search import (
     ID,
@@ -70,8 +72,9 @@ _CHOICES = 200
 _NAMED = 12
 # Seconds between two states for long polls.
 _PERIOD = 1.0
-# The work to encode one row, in the unit of `Pace`.
+# The work to encode one row, and to decode an instance, in the unit of `Pace`.
 _ENCODED = 150
+_DECODED = 60
 # The instances that are read only for the choices.
 _SAMPLE = 5000
 
@@ -105,10 +108,17 @@ class FoundJson(DoubtJson):
     choices: ChoicesJson
 
 
+class FoundInstanceJson(InstanceJson):
+    """An instance that matches."""
+
+    no_calls: NotRequired[str]
+    """Only if it is UP but gets no calls: the reason, such as `it is a standby with weight 0`."""
+
+
 class FoundInstancesJson(FoundJson):
     """One page of the instances that match."""
 
-    instances: list[InstanceJson]
+    instances: list[FoundInstanceJson]
 
 
 class MatchJson(TypedDict):
@@ -125,6 +135,8 @@ class FoundServiceJson(TypedDict):
     instances: int
     up: int
     unverified: int
+    no_calls: NotRequired[int]
+    """How many are UP but get no calls, if any."""
     statuses: dict[str, int]
     zones: list[str]
     tags: list[str]
@@ -272,8 +284,10 @@ class SearchRoutes:
                 ),
                 lambda: self._read(namespace, every, self._states.last(key)),
             )
+            # A failover changes who gets calls, but no local instance.
+            failovers = self._catalog.index(every, region=FAILOVER) - self._catalog.index(every)
             found = await self._answers.wait(
-                (key, search, state.reasons),
+                (key, search, state.reasons, failovers),
                 lambda kept: kept.index >= state.version,
                 partial(self._find, state, search),
             )
@@ -400,7 +414,10 @@ class SearchRoutes:
                 first = hits[0].block.select(wanted, pace)[0][ID]
                 for each in self._instances_of(service, {first}, pace):
                     matches = explain(each, search.words)
-            pieces.append(encode_json(_show(service, sum(x.number for x in hits), matches)))
+            row = _show(service, sum(x.number for x in hits), matches)
+            if reasons := (yield from self._no_calls(service, service.doubtful, pace)):
+                row["no_calls"] = len(reasons)
+            pieces.append(encode_json(row))
             if pace.is_due(_ENCODED):
                 yield
         return len(services), offset, pieces
@@ -425,14 +442,31 @@ class SearchRoutes:
             ids.setdefault(service, set()).add(each)
         pieces = {}
         for service, some in ids.items():
-            for instance in self._instances_of(service, some, pace):
+            instances = [*self._instances_of(service, some, pace)]
+            reasons = yield from self._no_calls(service, instances, pace)
+            for instance in instances:
                 try:
-                    pieces[service, instance.id] = encode_json(_show_instance(instance))
+                    row = _show_instance(instance, reasons.get(instance.id))
+                    pieces[service, instance.id] = encode_json(row)
                 except Exception as error:  # noqa: BLE001 - it must not hide the others
                     self._catalog.set_aside(instance, error, by="http")
                 if pace.is_due(_ENCODED):
                     yield
         return count, offset, [pieces[each] for each in page if each in pieces]
+
+    def _no_calls(
+        self, service: Service, some: Sequence[Instance], pace: Pace
+    ) -> Generator[None, None, dict[str, str]]:
+        """Return why instances get no calls, if `some` of them may be among these."""
+        no_calls = NoCalls(unguarded(self._catalog), service.name)
+        if not no_calls.may_concern(some):
+            return {}
+        instances = []
+        for instance in self._peek(service.name):
+            instances.append(instance)
+            if pace.is_due(_DECODED):
+                yield
+        return no_calls.explain(instances)
 
     def _first(
         self, services: list[Service], end: int, order: str, pace: Pace
@@ -497,8 +531,10 @@ def _frequent(counts: Counter[str], most: int) -> list[str]:
     return sorted([value for value, _ in counts.most_common(most)], key=natural)
 
 
-def _show_instance(instance: Instance) -> InstanceJson:
-    shown = instance.to_json()
+def _show_instance(instance: Instance, no_calls: str | None) -> FoundInstanceJson:
+    shown = FoundInstanceJson(**instance.to_json())
+    if no_calls is not None:
+        shown["no_calls"] = no_calls
     if instance.registered_with is not None:
         shown["registered_with"] = instance.registered_with
     return shown

@@ -1,16 +1,20 @@
-"""What a service's page needs: its counts by zone and over time, and how to reach this peer."""
+"""What a service's page needs: its counts, who gets no calls, and how to reach this peer."""
 
 from collections import Counter
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import lru_cache
+from itertools import groupby
 from operator import attrgetter
 from typing import Annotated, NotRequired, TypedDict
 
 from gossamer.peers.model import (
+    FAILOVER,
     DoubtJson,
     EjectedJson,
     GossamerError,
     one_name,
+    read_region,
     show_moment,
     show_reasons,
 )
@@ -18,6 +22,7 @@ from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.http import (
     Contract,
     HttpError,
+    Parameter,
     Request,
     Response,
     Route,
@@ -28,6 +33,7 @@ from gossamer.peers.system.http import (
 )
 
 from ._mount import NativeMount
+from ._no_calls import NoCalls
 from ._shared import as_http, error_response, in_namespace, with_ejected
 
 Point = tuple[float, int, int, int]
@@ -56,7 +62,25 @@ class ServiceSummaryJson(DoubtJson):
     meant: Annotated[str | None, "For an unknown service, a known one with a similar name."]
     scheme: Annotated[str | None, "The scheme of most instances."]
     zones: list[ZoneCountsJson]
+    no_calls: NotRequired[Annotated[int, "How many are UP but get no calls, if any."]]
     ejected: NotRequired[list[EjectedJson]]
+
+
+class WithoutCallsJson(TypedDict):
+    """An instance that is UP, but gets no calls from callers without a filter."""
+
+    id: str
+    region: str | None
+    reason: Annotated[str, "Words for people, such as `it is a standby with weight 0`."]
+
+
+class NoCallsJson(TypedDict):
+    """The instances of a service that get no calls."""
+
+    instances: list[WithoutCallsJson]
+    drain_warning: NotRequired[
+        Annotated[str, "Only with `id`: a sentence if its drain sends calls to such instances."]
+    ]
 
 
 class CountsJson(TypedDict):
@@ -88,7 +112,7 @@ class ServicePageMount:
     """Native routes that need more of a peer than its catalog."""
 
     name = "service_page"
-    prefixes = ("/v1/summary", "/v1/counts", "/v1/interfaces")
+    prefixes = ("/v1/summary", "/v1/counts", "/v1/no-calls", "/v1/interfaces")
     skips_empty = False
     remedies = NativeMount.remedies
 
@@ -120,18 +144,26 @@ class _Routes:
     def routes(self) -> list[Route]:
         """Return the routes."""
         interfaces = Contract(answer=InterfacesJson)
+        no_calls = Contract(
+            query=(
+                Parameter("region", "As for a lookup."),
+                Parameter("id", "Return only this instance, and the warning for its drain."),
+            ),
+            answer=NoCallsJson,
+        )
         return [
             Route(
                 "GET", "/v1/summary/{service}", self._summary, Contract(answer=ServiceSummaryJson)
             ),
             Route("GET", "/v1/counts/{service}", self._counts, Contract(answer=CountHistoryJson)),
+            Route("GET", "/v1/no-calls/{service}", self._no_calls, no_calls),
             Route("GET", "/v1/interfaces", self._show_interfaces, interfaces, scope=reading_any),
         ]
 
     def _summary(self, request: Request) -> Response:
         """Return the statuses of a service's instances in each zone; none for an unknown one."""
         service = request.parameters["service"]
-        index = self._catalog.index(service)
+        index = self._catalog.index(service, region=FAILOVER)  # it counts local changes too
         if not self._catalog.knows(service):  # no index says when `meant` changes
             return Response(200, self._encode_summary(service, index))
         summary = self._summarise(service, index)
@@ -154,7 +186,33 @@ class _Routes:
             "scheme": max(schemes, key=schemes.__getitem__, default=None),
             "zones": [zones[name] for name in sorted(zones)],
         }
-        return encode_json({**show_reasons(found.reasons), **summary})
+        no_calls = len(NoCalls(self._catalog, found.service).explain(found))
+        counts_if_any = {"no_calls": no_calls} if no_calls else {}
+        return encode_json({**show_reasons(found.reasons), **summary, **counts_if_any})
+
+    def _no_calls(self, request: Request) -> Response:
+        """Return the instances that are UP but get no calls, each with the reason."""
+        region, wanted = read_region(request.arguments.get("region")), request.arguments.get("id")
+        found = self._catalog.lookup(request.parameters["service"], all=True, region=region)
+        no_calls = NoCalls(self._catalog, found.service)
+        rows = [
+            WithoutCallsJson(id=name, region=place, reason=reason)
+            for place, instances in groupby(found, attrgetter("region"))
+            for name, reason in no_calls.explain([*instances]).items()
+            if wanted in (None, name)
+        ]
+        document = NoCallsJson(instances=rows)
+        if wanted is not None and region is None:
+            # The warning is the same before and after the drain.
+            before = [
+                replace(each, status=each.own_status)
+                if each.id == wanted and each.status == "OUT_OF_SERVICE"
+                else each
+                for each in found
+            ]
+            if warning := no_calls.warn_of_drain(before, lambda each: each.id == wanted):
+                document["drain_warning"] = warning
+        return json_response(document)
 
     def _counts(self, request: Request) -> Response:
         """Return how many instances a service had in the last hour, and how many were UP.

@@ -10,6 +10,11 @@ import { Refused, unsavedCount } from "../state/requests.js";
 const UNDO = 10_000;
 // As in cli/common/client.py.
 const NOT_SAVED = "The change is not saved yet: no disk and no other peer has confirmed it.";
+const SENT = "The request is already sent, so you cannot cancel it. Waiting for the peer …";
+// In milliseconds: a quicker action shows no such sentence.
+const SLOW = 400;
+// A proxy returns these also if the peer has got the request.
+const NO_RESPONSE = [502, 504];
 let openDialog = () => {};
 let showToast = () => {};
 
@@ -28,10 +33,11 @@ export class Changed extends Declined {
  * Ask for a confirmation, then act; without `act`, only explain.
  *
  * `act` receives the fields of the form.  It may return `undo`, a function, and `outcome`, which
- * stands in place of "done".
+ * stands in place of "done".  An undo may return an `outcome` too, and either `isPartial`.
+ * `warning` may be a promise.
  */
-export function confirm({ title, text, warning, verb, fields = [], act }) {
-  openDialog({ key: Math.random(), title, text, warning, verb, fields, act });
+export function confirm({ title, text, details, warning, verb, fields = [], act }) {
+  openDialog({ key: Math.random(), title, text, details, warning, verb, fields, act });
 }
 
 export function Actions() {
@@ -53,9 +59,14 @@ export function Actions() {
   `;
 }
 
+/** Whether an error proves that its request has changed nothing. */
+export function isRefusal(error) {
+  return error instanceof Declined || (error instanceof Refused && !NO_RESPONSE.includes(error.status));
+}
+
 /** Return the sentences for an action that has thrown an error. */
 function describeFailure(title, error) {
-  if (error instanceof Declined || error instanceof Refused) return `${title}: not done. ${error.message}`;
+  if (isRefusal(error)) return `${title}: not done. ${error.message}`;
   return `${title}: the peer did not respond, so this may not have happened.`;
 }
 
@@ -81,8 +92,9 @@ function Toast({ title, text, undo, isBad, isUnsaved, drop }) {
     const undoing = carryOut(undo);
     showToast({ text: "Undoing …", until: Promise.allSettled([undoing]) });
     try {
-      const { isUnsaved } = await undoing;
-      showToast({ text: "Undone", isUnsaved });
+      const { outcome, isPartial, isUnsaved } = await undoing;
+      const text = isPartial ? `Undo of "${title}": ${outcome}` : outcome ? `Undone; ${outcome}` : "Undone";
+      showToast({ text, isBad: isPartial, isUnsaved });
     } catch (error) {
       showToast({ text: describeFailure(`Undo of "${title}"`, error), isBad: true });
     }
@@ -101,37 +113,58 @@ function ignoreRepeat(event) {
   event.stopImmediatePropagation();
 }
 
-function Question({ title, text, warning, verb, fields, act, close }) {
+function Question({ title, text, details, warning: promised, verb, fields, act, close }) {
   const dialog = useRef(null);
-  const isBusy = useRef(false);
+  // The action that is under way, as a promise that never fails.
+  const running = useRef(null);
+  const [isSent, setSent] = useState(false);
   const [failure, setFailure] = useState(null);
+  const [warning, setWarning] = useState(promised instanceof Promise ? null : promised);
   useEffect(() => {
     dialog.current.showModal();
+    Promise.resolve(promised).then(setWarning);
     addEventListener("hashchange", close);
-    return () => removeEventListener("hashchange", close);
+    return () => {
+      removeEventListener("hashchange", close);
+      if (running.current) showToast({ text: `${title}: already sent; waiting for the peer …`, until: running.current });
+    };
   }, []);
   const submit = async (event) => {
     event.preventDefault();
-    if (isBusy.current) return;
-    isBusy.current = true;
+    if (running.current) return;
+    const acting = carryOut(() => act(Object.fromEntries(new FormData(event.target))));
+    running.current = Promise.allSettled([acting]);
     dialog.current.ariaBusy = "true";
-    try {
-      const { undo, outcome = "done", isUnsaved } = await carryOut(() => act(Object.fromEntries(new FormData(event.target))));
+    setFailure(null);
+    const timer = setTimeout(() => setSent(true), SLOW);
+    const [{ value: result, reason: error }] = await running.current;
+    clearTimeout(timer);
+    running.current = null;
+    if (result) {
+      const { undo, outcome = "done", isPartial, isUnsaved } = result;
       dialog.current?.close();
-      showToast({ title, text: `${title}: ${outcome}`, undo, isUnsaved });
-    } catch (error) {
+      showToast({ title, text: `${title}: ${outcome}`, undo, isBad: isPartial, isUnsaved });
+    } else if (dialog.current?.open) {
       // The question stays open, so that what was written in it is not lost.
-      if (dialog.current?.open) setFailure(error);
-      else showToast({ text: describeFailure(title, error), isBad: true });
-      isBusy.current = false;
-      dialog.current?.removeAttribute("aria-busy");
+      setFailure(error);
+      setSent(false);
+      dialog.current.removeAttribute("aria-busy");
+    } else {
+      showToast({ text: describeFailure(title, error), isBad: true });
     }
     refresh();
   };
-  return html`<dialog ref=${dialog} onClose=${close} aria-labelledby="question">
+  // Nothing takes a request back, so the dialog says that before it closes.
+  const cancel = (event) => {
+    event.preventDefault();
+    if (running.current && !isSent) setSent(true);
+    else dialog.current.close();
+  };
+  return html`<dialog ref=${dialog} onClose=${close} onCancel=${cancel} aria-labelledby="question">
     <form onSubmit=${submit}>
       <h2 id="question">${title}</h2>
       <p class="quiet">${text}</p>
+      ${details}
       ${warning && html`<p class="notice">${warning}</p>`}
       ${fields.map(
         // A `value` would replace what the user has written, whenever the dialog is drawn again.
@@ -147,9 +180,10 @@ function Question({ title, text, warning, verb, fields, act, close }) {
         ${failure.present}
         ${failure instanceof Changed && html`<p>To proceed anyway, press "${verb}" again.</p>`}
       </div>`}
+      ${isSent && html`<p class="notice" role="status">${SENT}</p>`}
       <div class="actions">
         ${act && html`<button class="main" type="submit" onClick=${ignoreRepeat}>${verb}</button>`}
-        <button type="button" onClick=${() => dialog.current.close()}>${act ? "Cancel" : "Close"}</button>
+        <button type="button" onClick=${cancel}>${act && !isSent ? "Cancel" : "Close"}</button>
       </div>
     </form>
   </dialog>`;

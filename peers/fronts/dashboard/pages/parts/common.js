@@ -67,6 +67,11 @@ export function Status({ value, kind = value }) {
   return html`<span class=${`status ${kind.toLowerCase()}`}>${value}</span>`;
 }
 
+/** How many instances are `UP` but get no calls; their rows say why. */
+export function NoCalls({ count }) {
+  return html`<${Status} kind="off" value=${`${count.toLocaleString("en")} ${count === 1 ? "gets" : "get"} no calls`} />`;
+}
+
 /** How many instances have each status, as a bar and in words. */
 export function StatusBar({ service: { statuses, unverified } }) {
   const { UP: up = 0, ...others } = statuses;

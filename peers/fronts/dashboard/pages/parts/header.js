@@ -4,6 +4,7 @@
 
 import { html, useEffect, useState } from "../vendor/htm-preact.js";
 import { link } from "../state/address.js";
+import { isOutdated } from "../state/mesh.js";
 import { forBrowser } from "../state/storage.js";
 import { duration, moment, useClock, useMesh } from "./common.js";
 import { QuickSearch } from "./quick_search.js";
@@ -23,13 +24,10 @@ function changeTheme() {
 paint();
 system.addEventListener("change", paint);
 
-// In milliseconds: the page refreshes every ten seconds, even if nothing happens.
-const OLD = 30_000;
-
 export function Header({ views, shown }) {
   const now = useClock();
-  const { info, refusal, stream, isSilent, askedAt, shownAt } = useMesh();
-  const isOld = !refusal && askedAt > 0 && (stream === "broken" || isSilent || now - Math.max(askedAt, shownAt) > OLD);
+  const { info, refusal, stream, askedAt } = useMesh();
+  const isOld = isOutdated(now);
   const [kind, text] =
     isOld || stream === "broken" ? ["bad", "Offline"] : info && stream === "live" ? ["good", "Live"] : ["off", "Connecting"];
   return html`<header class="top">

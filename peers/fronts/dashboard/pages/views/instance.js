@@ -4,8 +4,8 @@ import { html } from "../vendor/htm-preact.js";
 import { link, useQuery } from "../state/address.js";
 import { usePolled } from "../state/polled.js";
 import { Age, dated, duration, Status, useClock } from "../parts/common.js";
-import { InstanceActions, pathOfInstance } from "./instance_actions.js";
-import { addressOf, CHECK_KINDS, statusOf, why } from "./instances.js";
+import { InstanceActions, pathOfInstance, pathOfNoCalls } from "./instance_actions.js";
+import { addressOf, CHECK_KINDS, statusOf, why, withNoCalls } from "./instances.js";
 
 // In milliseconds.
 const PERIOD = 1000;
@@ -18,8 +18,10 @@ export function Instance({ about: id }) {
 
 function OfService({ service, id }) {
   const found = usePolled(pathOfInstance({ service, id }), PERIOD);
-  const instance = found && !found.error && found;
+  const noCalls = usePolled(pathOfNoCalls({ service, id }), PERIOD);
+  const instance = found && !found.error && withNoCalls(found, noCalls);
   const reasons = instance ? why(instance).filter(Boolean) : [];
+  const isIntended = reasons.length === 1 && instance.no_calls && statusOf(instance).kind === "off";
   return html`
     <div class="title">
       <a href=${link("services", service)}><bdi>${service}</bdi></a><span class="quiet" aria-hidden="true">›</span>
@@ -29,7 +31,7 @@ function OfService({ service, id }) {
     ${found?.code === 404
       ? html`<p class="notice">This instance is not registered. <a href=${link("events", "", { service })}>The events of ${service}</a> say why, if it was.</p>`
       : !instance && html`<p class=${found ? "notice" : "quiet"}>${found?.error ?? "Loading …"}</p>`}
-    ${reasons.length > 0 && html`<div class="notice" role="status">${reasons}</div>`}
+    ${reasons.length > 0 && html`<div class=${`notice ${isIntended ? "calm" : ""}`} role="status">${reasons}</div>`}
     ${instance &&
     html`<div class="grid instance">
       <${Facts} title="Details" facts=${detailsOf(instance)} />

@@ -10,6 +10,10 @@ export function pathOfInstance({ service, id }) {
   return pathOf("services", service, "instances", id);
 }
 
+export function pathOfNoCalls({ service, id }) {
+  return `${pathOf("no-calls", service)}?${new URLSearchParams({ id })}`;
+}
+
 /** An edit at another peer moves an instance there, but not out of its member's maintenance. */
 function memberOf({ registered_with: original, owner }) {
   return original ?? owner;
@@ -65,12 +69,14 @@ async function undo(written, override) {
   const request = isOver ? ["DELETE", "/status"] : ["PUT", "/status", { status, reason, expires }];
   const { before, after } = await changeIfSame(written, ...request);
   if (!after) throw new Declined(describeChange(written, before));
+  if (describeHold(after)) return { outcome: `it ${describeHold(after)}` };
+  return override && isOver ? { outcome: `the earlier override has expired, so it is ${after.status}` } : {};
 }
 
 /** Ask, then send the request that `make` returns for the form's fields; `conclude` gets its effect. */
 function confirmChange(seen, question, make, conclude) {
   const act = async (fields) => {
-    const { before, after } = await changeIfSame(seen, ...make(fields));
+    const { before, after } = await changeIfSame(seen, ...(await make(fields)));
     if (after) return conclude(before, after);
     const changed = new Changed(describeChange(seen, before));
     seen = before;
@@ -84,18 +90,36 @@ function warnIfLast({ service, status }) {
   return isLast && `This is its last instance that is UP, so ${service} is left with nothing UP.`;
 }
 
+/**
+ * Return the warning about taking an instance out, as a promise, and `recheck`.
+ *
+ * That throws `Changed` if the warning has become another one, as when a colleague drains the rest.
+ */
+function impactOf(instance) {
+  const read = async () => warnIfLast(instance) || (instance.status === "UP" && (await ask(pathOfNoCalls(instance))).drain_warning);
+  let shown = warnIfLast(instance);
+  const warning = read().then((sentence) => (shown = sentence), () => null);
+  const recheck = async () => {
+    const [before, present] = [shown, await read()];
+    shown = present;
+    if (present && present !== before) throw new Changed(present);
+  };
+  return { warning, recheck };
+}
+
 function drain(instance) {
+  const { warning, recheck } = impactOf(instance);
   const question = {
     title: `Drain ${instance.id}`,
     text: "Lookups do not return it any more, but its process continues. This lasts until you undrain it, or it restarts.",
-    warning: warnIfLast(instance),
+    warning,
     verb: "Drain it",
     fields: [{ name: "reason", label: "Reason, for other operators", maxlength: 200 }],
   };
   confirmChange(
     instance,
     question,
-    ({ reason }) => ["PUT", "/status", { status: "OUT_OF_SERVICE", reason: reason || undefined }],
+    ({ reason }) => recheck().then(() => ["PUT", "/status", { status: "OUT_OF_SERVICE", reason: reason || undefined }]),
     (before, after) => ({ undo: () => undo(after, ownOverride(before)) }),
   );
 }
@@ -130,13 +154,14 @@ function clearStatus(instance) {
 }
 
 function deregister(instance) {
+  const { warning, recheck } = impactOf(instance);
   const question = {
     title: `Deregister ${instance.id}`,
     text: "All peers remove it now, and you cannot undo this. If its process runs, it may register again.",
-    warning: warnIfLast(instance),
+    warning,
     verb: "Deregister it",
   };
-  confirmChange(instance, question, () => ["DELETE", ""], () => null);
+  confirmChange(instance, question, () => recheck().then(() => ["DELETE", ""]), () => null);
 }
 
 export function InstanceActions({ instance }) {

@@ -11,7 +11,7 @@ import { InstanceActions } from "./instance_actions.js";
 
 const SORTS = ["instance", "service", "status", "address", "zone", "member", "weight", "age"];
 // The worst first, as the peer sorts.
-const RANKS = ["down", "unverified", "unknown", "starting", "out_of_service", "warn", "up"];
+const RANKS = ["down", "unverified", "unknown", "starting", "out_of_service", "warn", "off", "up"];
 export const CHECK_KINDS = { critical: "bad", warning: "warn", starting: "warn", passing: "good" };
 
 export function linkToInstance({ service, id }) {
@@ -91,13 +91,21 @@ export function addressOf({ address, port }) {
 }
 
 /** An instance that was `UP` may be gone if its peer cannot confirm it. */
-export function statusOf({ status, verified, suspect, failing, ejected, checks = [] }) {
+export function statusOf({ status, verified, suspect, failing, ejected, no_calls: noCalls, checks = [] }) {
   if (status === "UP" && !verified) return { value: "UP, unverified", kind: "unverified" };
   if (status === "UP" && failing) return { value: "UP, failing", kind: "down" };
   if (status === "UP" && ejected) return { value: "UP, ejected", kind: "warn" };
   if (status === "UP" && suspect) return { value: "UP, suspect", kind: "warn" };
   if (status === "UP" && checks.some((check) => check.status === "warning")) return { value: "UP, warning", kind: "warn" };
+  // A standby, or a version without a share, is intended.
+  if (status === "UP" && noCalls) return { value: "UP, no calls", kind: "off" };
   return { value: status, kind: status.toLowerCase() };
+}
+
+/** Add to an instance why it gets no calls, from a response of /v1/no-calls. */
+export function withNoCalls(instance, response) {
+  const entry = response?.instances?.find(({ id, region }) => id === instance.id && region === (instance.region ?? null));
+  return { ...instance, no_calls: entry?.reason };
 }
 
 function pairs(metadata) {
@@ -108,7 +116,7 @@ function pairs(metadata) {
 const WARNING = /^(it is slow, |no response within |[A-Z]+ https?:\/\/\S+: [45]\d\d)[^:]*/;
 
 /** The reasons for the status of an instance; the output of a passing check is none. */
-export function why({ override, output, own_status: own, status, verified, suspect, failing_reason: failure, ejected, checks = [] }) {
+export function why({ override, output, own_status: own, status, verified, suspect, failing_reason: failure, ejected, no_calls: noCalls, checks = [] }) {
   const until = override?.expires_at ? `, until ${moment(override.expires_at)}` : "";
   const failing = checks.filter((check) => check.status !== "passing");
   const hasPassed = own === "UP" || checks.some((check) => check.status === "passing" && check.output === output);
@@ -116,6 +124,7 @@ export function why({ override, output, own_status: own, status, verified, suspe
   return [
     override && html`<div>set by ${override.by}${until}${override.reason ? `: ${override.reason}` : ""}</div>`,
     failure && html`<div>${failure}</div>`,
+    noCalls && html`<div>gets no calls, because ${noCalls}</div>`,
     ejected && html`<div>ejected by this peer's clients: ${ejected}</div>`,
     own !== status && html`<div class="quiet">it reports ${own}</div>`,
     ...failing.map((check) => html`<div>${check.name === "check" ? "its check" : `check ${check.name}`} is ${check.status}${check.output && `: ${check.output}`}</div>`),

@@ -76,7 +76,7 @@ export async function swap(name, seen, write, ending) {
   return (await send("PUT", `${pathOfKey(name)}?${query}`, options)).json();
 }
 
-function describeChange(present) {
+export function describeChange(present) {
   if (!present) return new Changed("The value has changed meanwhile: it was deleted, or has expired.");
   const binary = describeBinary(present);
   const end = describeEnd(present) && ` It ends ${describeEnd(present)}.`;

@@ -86,11 +86,16 @@ export function Maintenance({ info }) {
   if (!mayOperate()) return null;
   const { name, maintenance } = info;
   const member = mesh.members.find((each) => each.name === name);
-  const act = async (fields) => {
-    const { maintenance: written, emptied = [] } = await setMaintenance(maintenance, !maintenance && fields);
+  const change = async (seen, wanted) => {
+    const { maintenance: written, emptied = [], warnings = {} } = await setMaintenance(seen, wanted);
     const holds = !written && describeHolds(await readMember(name).catch(() => member));
-    const outcome = holds || (emptied.length ? `done; left with nothing UP: ${emptied.join(", ")}` : "done");
-    return { outcome, undo: () => setMaintenance(written, maintenance) };
+    const impact = [emptied.length > 0 && `left with nothing UP: ${emptied.join(", ")}.`, ...Object.values(warnings)].filter(Boolean).join(" ");
+    return { written, holds, impact };
+  };
+  const act = async (fields) => {
+    const { written, holds, impact } = await change(maintenance, !maintenance && fields);
+    const undo = () => change(written, maintenance).then((result) => ({ outcome: result.holds || result.impact }));
+    return { outcome: holds || (impact ? `done; ${impact}` : "done"), undo };
   };
   const question = maintenance
     ? {

@@ -7,6 +7,7 @@
 import { html } from "../vendor/htm-preact.js";
 import { link } from "../state/address.js";
 import { isExpected, isOutOfService, standing } from "../state/members.js";
+import { isOutdated } from "../state/mesh.js";
 import { ask, send } from "../state/requests.js";
 import { mayOperate } from "../state/rights.js";
 import { Changed } from "../parts/actions.js";
@@ -82,7 +83,8 @@ export function Overview() {
 function Verdict({ info, services, problems, count }) {
   const { kind, sign, title, detail } = verdict(info, services, problems, count);
   // What a peer said before it stopped answering must not look like its present state.
-  const isPast = useMesh().stream === "broken";
+  useMesh();
+  const isPast = isOutdated(useClock());
   return html`<section class=${`verdict ${isPast ? "off" : kind}`} aria-label="Verdict">
     <span class="verdict-sign" aria-hidden="true">${isPast ? "?" : sign}</span>
     <div>

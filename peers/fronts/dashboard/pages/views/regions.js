@@ -5,12 +5,13 @@
 import { html } from "../vendor/htm-preact.js";
 import { link, useQuery } from "../state/address.js";
 import { usePolled } from "../state/polled.js";
-import { pathOf, send } from "../state/requests.js";
+import { ask, pathOf, send } from "../state/requests.js";
 import { mayOperate } from "../state/rights.js";
+import { Changed } from "../parts/actions.js";
 import { confirm, duration, milliseconds, Reasons, Status, StatusBar, useMesh } from "../parts/common.js";
 import { Filters, Search } from "../parts/filters.js";
 import { Table } from "../parts/table.js";
-import { addressOf, statusOf } from "./instances.js";
+import { addressOf, statusOf, withNoCalls } from "./instances.js";
 import { otherRegions, stateOf } from "./region_picture.js";
 
 // In milliseconds.  These lists come whole, so they are loaded less often than numbers.
@@ -49,15 +50,24 @@ export function Regions() {
 }
 
 function GiveUp({ name, instances }) {
-  const ask = () =>
+  const giveUp = () => {
+    let seen = instances;
+    const act = async () => {
+      const present = (await ask("v1/regions")).regions.find((each) => each.name === name)?.instances ?? 0;
+      const hasGrown = present > seen;
+      seen = present;
+      if (hasGrown) throw new Changed(`It has ${present.toLocaleString("en")} instances now.`);
+      // The peer refuses a region that has returned.
+      await send("POST", pathOf("regions", name, "accept-loss"));
+    };
     confirm({
       title: `Drop ${name}`,
       text: `All peers of this region drop its ${instances.toLocaleString("en")} instances. If it returns, they return too.`,
       verb: "Drop it",
-      // The peer refuses a region that has returned.
-      act: async () => void (await send("POST", pathOf("regions", name, "accept-loss"))),
+      act,
     });
-  return mayOperate() && html`<div class="actions"><button class="small" onClick=${ask}>Drop</button></div>`;
+  };
+  return mayOperate() && html`<div class="actions"><button class="small" onClick=${giveUp}>Drop</button></div>`;
 }
 
 const SERVICE_COLUMNS = [
@@ -103,6 +113,7 @@ const INSTANCE_COLUMNS = [
   },
   { name: "Zone", rare: true, sortBy: (row) => row.zone, cell: (row) => row.zone },
   { name: "Member", sortBy: (row) => row.owner, cell: (row) => row.owner },
+  { name: "Why", below: true, cell: (row) => row.no_calls && html`<div>gets no calls, because ${row.no_calls}</div>` },
 ];
 
 /** The card on the page of a service; a mesh without other regions asks for nothing. */
@@ -116,8 +127,9 @@ function Imported({ service, others }) {
   const states = others.map(({ status }) => status).join();
   const found = usePolled(`${path}?all&portless&region=*`, LISTS, states);
   const called = usePolled(`${path}?region=@failover`, LISTS, states)?.instances?.[0]?.region;
+  const noCalls = usePolled(`${pathOf("no-calls", service)}?region=*`, LISTS, states);
   const isOther = (name) => others.some((each) => each.name === name);
-  const rows = found?.instances?.filter(({ region }) => isOther(region));
+  const rows = found?.instances?.filter(({ region }) => isOther(region)).map((row) => withNoCalls(row, noCalls));
   if (!rows?.length) return null;
   return html`<section class="card" aria-labelledby="regions-title">
     <header>

@@ -9,7 +9,7 @@ import { usePolled } from "../state/polled.js";
 import { pathOf } from "../state/requests.js";
 import { searchOf, useSearch } from "../state/search.js";
 import { TimeChart } from "../parts/chart.js";
-import { moment, Reasons, Status, StatusBar, useMesh } from "../parts/common.js";
+import { moment, NoCalls, Reasons, Status, StatusBar, useMesh } from "../parts/common.js";
 import { Choice, Filters, Search } from "../parts/filters.js";
 import { Calls } from "./calls.js";
 import { EventList } from "./events.js";
@@ -40,6 +40,7 @@ export function Service({ about: name }) {
     <a href=${link("services")}>Services</a><span class="quiet" aria-hidden="true">›</span>
     <h1><bdi>${name}</bdi></h1>
     ${isThere && html`<${Health} ...${total} />`}
+    ${summary?.no_calls > 0 && html`<${NoCalls} count=${summary.no_calls} />`}
   </div>`;
   if (summary?.error) return html`${title}<p class="notice">${summary.error}</p>`;
   if (!summary || (!isThere && !history)) return html`${title}<p class="quiet">Loading …</p>`;

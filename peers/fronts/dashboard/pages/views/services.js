@@ -3,7 +3,7 @@
 import { html } from "../vendor/htm-preact.js";
 import { link, useQuery } from "../state/address.js";
 import { PAGE, searchOf, useSearch } from "../state/search.js";
-import { Status, StatusBar } from "../parts/common.js";
+import { NoCalls, Status, StatusBar } from "../parts/common.js";
 import { FoundList, labels, marked, patternOf, useColumns } from "../parts/found.js";
 import { Table } from "../parts/table.js";
 import { brief, useTraffic } from "./traffic.js";
@@ -44,13 +44,15 @@ function columnsOf(asked, traffic) {
 }
 
 /** What is wrong with a service, the worst first. */
-function health({ up, instances, unverified, failing, statuses }) {
-  if (up === instances && !unverified && !failing) return html`<${Status} kind="good" value="healthy" />`;
+function health({ up, instances, unverified, failing, no_calls: noCalls, statuses }) {
+  const isHealthy = up === instances && !unverified && !failing;
   const { UP, DOWN, ...others } = statuses;
   const counts = Object.entries({ DOWN, failing, unverified, ...others }).filter(([, count]) => count);
   return html`<div class="health">
+    ${isHealthy && html`<${Status} kind="good" value="healthy" />`}
     ${up === 0 && html`<strong class="none-up">none UP</strong>`}
     ${counts.map(([status, count]) => html`<${Status} kind=${status === "failing" ? "bad" : status} value=${`${count} ${status}`} />`)}
+    ${noCalls > 0 && html`<${NoCalls} count=${noCalls} />`}
   </div>`;
 }
 

@@ -23,7 +23,8 @@ def test_lookup_keeps_the_order_of_the_peer_and_chooses_the_nearest_with_a_weigh
         {**make_instance(id=name, port=port, weight=port - 1).to_json(), "rtt": rtt}
         for name, port, rtt in (("z", 1, 0.0), ("y", 2, 0.0123), ("x", 99, None))
     ]
-    canned_peer(monkeypatch, {"/v1/services/orders": {"instances": instances}})
+    answers = {"/v1/services/orders": {"instances": instances}}
+    canned_peer(monkeypatch, answers | {"/v1/no-calls/orders": {"instances": []}})
     rows = [each.split() for each in gossamer("lookup", "orders", "--nearest").out.splitlines()]
     assert [(each[0], each[3]) for each in rows[1:]] == [
         ("z", "0.0ms"),

@@ -35,7 +35,7 @@ from gossamer.peers.system.http import (
 # A registration may be the document of an instance; these fields of it are ignored.
 IGNORED = {"verified", "suspect", "source", "registered_at", "updated_at", "output", "stamp", "rtt"}
 IGNORED |= {"failing", "failing_reason", "failing_tentative", "failing_requests"}
-IGNORED |= {"routed", "zone_from", "registered_with"}
+IGNORED |= {"routed", "zone_from", "registered_with", "region_canary", "no_calls"}
 
 
 class Noted(dict[str, Any]):

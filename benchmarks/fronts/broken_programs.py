@@ -30,7 +30,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import CancelledError, ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from statistics import median
@@ -55,6 +55,7 @@ _CLIENTS = [f"127.0.1.{number}" for number in range(1, 6)]
 _LIMIT = 180.0
 # A start needs the CPU, while a running site is nearly idle.
 _STARTING = threading.Lock()
+_ENDED = threading.Event()
 
 
 class Shop:
@@ -133,7 +134,8 @@ class Shop:
                 client = self._rng.choice(clients)
                 calls.append(pool.submit(self._call, path(), client))
                 due += self._rng.expovariate(rate) if is_random else 1 / rate
-                time.sleep(max(0.0, due - time.monotonic()))
+                if _ENDED.wait(max(0.0, due - time.monotonic())):
+                    raise CancelledError
         return sum(call.result() is None for call in calls)
 
     def _between(self, pid: int, first: int, seconds: float, second: int) -> int:
@@ -141,6 +143,7 @@ class Shop:
         failed = self._count_failures(5)
         os.kill(pid, first)
         ending = threading.Timer(seconds, os.kill, [pid, second])
+        ending.daemon = True
         ending.start()
         failed += self._count_failures(seconds + 3)
         ending.join()
@@ -258,8 +261,10 @@ def main() -> None:
     options = parser.parse_args()
     clean_up_at_sigterm()
     runs = {column: [] for column in options.columns}
-    with TemporaryDirectory() as temporary, ThreadPoolExecutor(len(runs)) as pool:
-        root = Path(temporary)
+    with ExitStack() as stack:
+        root = Path(stack.enter_context(TemporaryDirectory()))
+        pool = stack.enter_context(ThreadPoolExecutor(len(runs)))
+        stack.callback(_ENDED.set)
         if options.costs:
             measure_costs(root)
             return

@@ -40,7 +40,7 @@ def hub(tmp_path, stack):
 
 
 def marks(hub):
-    instances = hub.ask("GET", "/v1/services/orders")[1]["instances"]
+    instances = hub.ask("GET", "/v1/services/orders?all=true")[1]["instances"]
     return {each["id"]: each["failing_reason"] for each in instances if each.get("failing")}
 
 
@@ -67,6 +67,7 @@ def test_run_marks_only_the_instances_at_the_stalled_listener_that_allow_it(hub,
     hub.register("orders", "plain", port=port)
     hub.register("orders", "helper", port=port, metadata={"gossamer-marks": "helper"})
     hub.register("orders", "off", port=port, metadata={"gossamer-marks": "off"})
+    hub.register("orders", "loading", port=port, status="STARTING")
     hub.register("orders", "elsewhere", port=port, address="192.0.2.1")
     hub.register("orders", "other-port", port=free_port())
     socket.create_connection(("127.0.0.1", port)).close()

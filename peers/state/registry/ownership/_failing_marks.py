@@ -50,9 +50,9 @@ class FailingMarks:
         return iter(self._own)
 
     def place_for(self, witness: Witness, subject: InstanceKey) -> Place | None:
-        """Return the IP address and port of an own instance, if it has both and heeds a witness."""
+        """Return the IP address and port of an own instance that is `UP`, and heeds a witness."""
         record = self._own.get(subject)
-        if record is None or not is_heard(witness, record.marks_switch):
+        if record is None or record.status != "UP" or not is_heard(witness, record.marks_switch):
             return None
         ip = numeric(record.address) or record.ip_at(self._me)
         return (ip, record.port) if ip and record.port else None

@@ -255,7 +255,7 @@ def test_the_mark_lasts_until_the_lease_ends(peer, stack):
 
 
 @pytest.mark.parametrize("fields", [{"address": "127.0.0.2"}, {"ttl": None}])
-def test_another_address_and_an_instance_without_a_lease_are_left_alone(fields, peer, stack):
+def test_another_loopback_address_and_one_without_a_lease_are_left_alone(fields, peer, stack):
     follow(stack, peer, register(peer, **fields)).close()
     throughout(lambda: not is_failing(peer), QUIET)
 

@@ -7,7 +7,7 @@ import pytest
 from real.needed import outside_ci
 
 from gossamer.simulations.sweep import Estimate, SweepTable, make_plan, tabulate, write_plots
-from gossamer.simulations.sweep._plot import _interval
+from gossamer.simulations.sweep._plot import _interval, _panels
 from gossamer.simulations.sweep._run import attempt
 
 
@@ -58,6 +58,19 @@ def test_each_point_of_several_runs_has_an_interval(
     assert _interval(Estimate.of(values)) == pytest.approx(ends, abs=0.001)
 
 
+def test_no_two_panels_show_the_same_curve():
+    table = swept(peers=["3", "5"])
+    row = table.rows[0].measures
+    assert row["convergence_all_p99"] == row["convergence_p99"] == row["convergence_max"]
+
+    names = [measure.name for measure in _panels(table.rows)]
+
+    assert [name for name in names if "convergence" in name] == [
+        "convergence_all_p99",
+        "convergence_p50",
+    ]
+
+
 @pytest.mark.extras
 def test_the_title_compares_by_seed_and_the_captions_name_the_models(tmp_path):
     plan = make_plan("propagate", {"peers": ["3", "3000"]}, seeds=3, changes={"duration": "5"})
@@ -71,5 +84,6 @@ def test_the_title_compares_by_seed_and_the_captions_name_the_models(tmp_path):
     write_plots(tabulate(plan, results), tmp_path)
 
     picture = (tmp_path / "sweep.svg").read_text()
-    for text in ("propagate: datagrams per peer", "Hollow points", "Dashed: theory"):
+    for text in ("propagate: datagrams per peer", "Hollow points"):
         assert f"<!-- {text}" in picture
+    assert "theory" not in picture

@@ -476,6 +476,8 @@ def test_a_tag_names_a_service_in_the_namespace_of_its_caller(described, tmp_pat
         "staging/db": service("calls-db"),
         "shop": service("calls-db", "calls-staging/db", "calls-$cache", "calls-", "calls-sick"),
         "staging/api": service("calls-db", "calls-shop", "calls-" + "x" * 1000),
+        "staging/reports": service("calls-default/db", "calls-default/shop"),
+        "default/shop": service("v1"),
         "sick": {"instances": []},
     }
     responses = {"/v1/services": {"services": [{"name": name} for name in services]}}
@@ -489,7 +491,9 @@ def test_a_tag_names_a_service_in_the_namespace_of_its_caller(described, tmp_pat
         "shop": ("my-$cache", "db", "staging.db"),
         "staging.api": ("staging.db",),
         "staging.db": ("staging.db",),
+        "staging.reports": ("db", "default.shop"),
     }
+    assert "'staging/shop': did you mean calls-default/shop?" in scenario.left_out
     for unknown in ("shop calls ''", "shop calls 'sick'", "staging/api calls 'staging/shop'"):
         assert unknown in scenario.left_out
     # That sentence names only the first three.

@@ -4,7 +4,8 @@ A write is acknowledged if it is saved in time, and has what `durable` and `repl
 Otherwise its client gets the mark `unsaved`, an error, or no response.
 
 No confirmations are sent: a peer confirms a write at the moment when it has it, if packets pass in
-both directions. Peers without a disk ignore `durable`, which real ones would refuse.
+both directions. With `durable`, a peer without a disk acknowledges only the writes that set a
+scenario up.
 """
 
 from dataclasses import dataclass, field
@@ -47,11 +48,16 @@ class Acknowledgements:
         is_strict = self._config.durable or self._config.replicas
         self._patience = STRICT_WITHIN if is_strict else SAVED_WITHIN
 
+    def refuses(self, peer: int) -> bool:
+        """Return whether a peer cannot serve `durable`."""
+        is_strict = self._config.durable and self._patience < inf
+        return is_strict and not self._world.disks.has_disk(self._world.peers[peer])
+
     def begin(self, peer: int) -> Request:
         """Return the request for a write that a peer has just applied."""
         world, writer = self._world, self._world.peers[peer]
         writer.drain()  # which commits the write
-        needs_sync = self._config.durable and world.disks.has_disk(writer)
+        needs_sync = self.refuses(peer) or (self._config.durable and world.disks.has_disk(writer))
         request = Request(
             head_of(writer.gossip, writer.name), world.now + self._patience, needs_sync
         )

@@ -33,7 +33,7 @@ class WriteTotals:
     """Those that a later write replaced."""
     lost: int
     lost_safe: int
-    """Those of `lost` that had reached a second peer or a disk: all, except in older reports."""
+    """The same as `lost`."""
     offline: int
     """Those that only a disk had at the end, as that of a stopped peer."""
     losses: list[LostWrite]
@@ -42,6 +42,8 @@ class WriteTotals:
     """The other writes, whose clients got the mark `unsaved`, an error, or no response."""
     lost_unsaved: int = 0
     """Those of `unsaved` that were lost."""
+    refused: int = 0
+    """The writes of keys that a peer refused, since `durable` is set and it has no disk."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

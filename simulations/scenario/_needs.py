@@ -14,6 +14,15 @@ def needs_of(services: Iterable[NamedService]) -> dict[str, tuple[str, ...]]:
     return {name: tuple(needed) for name, needed in needs.items()}
 
 
+def needed_by(needs: Mapping[str, Iterable[str]]) -> dict[str, list[str]]:
+    """Return the services that need each service: the same graph in the other direction."""
+    dependents: dict[str, list[str]] = {}
+    for name, needed in needs.items():
+        for need in needed:
+            dependents.setdefault(need, []).append(name)
+    return dependents
+
+
 def closure(graph: Mapping[str, Iterable[str]], starts: Iterable[str]) -> list[str]:
     """Return `starts` and every service to which `graph` leads from them, the nearest first."""
     found = list(dict.fromkeys(starts))

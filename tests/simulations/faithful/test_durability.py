@@ -140,6 +140,25 @@ def test_only_durable_writes_survive_a_power_cut_of_all_hosts():
     assert (durable.lost, durable.lost_unsaved) == (0, usual.lost + usual.lost_unsaved)
 
 
+def test_a_peer_without_a_disk_refuses_durable_writes():
+    mesh = {"peers": 3, "duration": 8, "registry": {"durable": True}}
+    mesh["workload"] = {"instances": 0, "lookups": 0, "writes": 20, "stored_keys": 2}
+
+    without, with_one = simulate(mesh), simulate(mesh | {"disks": "p0"})
+
+    assert (without.writes.acknowledged, without.writes.unsaved, without.keys.keys) == (2, 0, 2)
+    assert with_one.writes.acknowledged - 2 + with_one.writes.refused == without.writes.refused
+    assert 0 < with_one.writes.refused < without.writes.refused
+    assert verdict(without)[0] == "WARNING"
+    assert "refused, since durable needs a peer with a disk" in str(without)
+
+
+def test_a_stored_scenario_may_call_its_limit_lost_safe_writes():
+    [limit] = run(RESTART, measure="lost_safe_writes").expectations
+
+    assert (limit.measure, limit.measured) == ("lost_writes", 10)
+
+
 def test_a_peer_on_the_same_host_saves_no_write_of_a_peer_with_a_disk():
     writes = write_steadily({"at": 1.5, "for": 1, "crash": "all", "host": True}, hosts=1)
 

@@ -41,11 +41,11 @@ def test_the_verdict_leads_with_the_root_and_names_who_falls_even_without_a_call
     root = f"kafka is down: {IN_C}; auth, billing and api fall with it"
     chain = "api is down for a and b: it needs auth, which needs kafka"
     word, why = verdict(report)
-    assert (word, why[: len(root)], why[-len(chain) :]) == ("WARNING", root, chain)
+    assert (word, why[: len(root)], why.count("api")) == ("WARNING", root, 1)
     assert cause_findings(report) == [root, chain]
     assert [row.outage for row in report.reach[:2]] == pytest.approx([6, 6], abs=0.5)
     assert report.uncalled == ["billing", "search"]
-    assert any("loss, delay and retries" in line for line in report.assumptions)
+    assert any("call their needs in turn" in line for line in report.assumptions)
     assert report_of(report.as_json()).root_causes == report.root_causes
 
 
@@ -199,3 +199,30 @@ def test_a_mistake_is_refused(needs, words):
 def test_a_name_may_stand_alone_be_repeated_or_have_another_unicode_form(needs):
     document = {"service": [{"name": "api", "needs": needs}, {"name": "café"}]}
     assert from_document(document, "test").services[0].needs == ("café",)
+
+
+def test_a_service_falls_only_if_its_callers_had_an_outage():
+    link = {"at": 2, "for": 6, "cut": ["a", "c"]}
+    needs = {"api": ["db"], "batch": ["db"], "cron": ["db"], "web": ["db"]}
+    document = scenario(
+        needs,
+        link,
+        called=("api", "web"),
+        db={"peers": "a"},
+        cron={"peers": "c"},
+        web={"peers": "c"},
+    )
+    for caller in document["caller"]:
+        caller["peers"] = "b"
+    assert verdict(simulate(document))[1].startswith(
+        "db is down for c: its only instance is in a, behind the cut;"
+        " web and cron fall with it; api and batch are degraded; "
+    )
+
+
+@pytest.mark.parametrize("permanent", [False, True])
+def test_a_dead_permanent_instance_is_listed_because_its_checks_are_not_simulated(permanent):
+    db = {"peers": "c", "permanent": permanent}
+    [row, *_] = simulate(scenario({"db": []}, ZONE_DIES, called=["db"], db=db)).reach
+    note = " (the checks of permanent instances are not simulated)" if permanent else ""
+    assert row.cause == f"{IN_C}, but still listed{note}"

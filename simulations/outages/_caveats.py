@@ -51,7 +51,10 @@ def blind_spots(planner: TrialPlanner, singles: Sequence[Trial]) -> Iterator[str
             [item.name for item in mesh.services if mesh.zones and not layout.is_located(item)],
         ),
         (f"leases of {{}} beyond {MAX_LEASE} s: they were cut to that", planner.shortened_leases),
-        ("links to zones without a peer ({})", sorted(layout.peerless.intersection(zones))),
+        (
+            "single links to zones without a peer, and cutting those off ({})",
+            sorted(layout.peerless.intersection(zones)),
+        ),
         ("single hosts in {}: no [[member]] there", guessed_regions(mesh, layout)),
         ("the file's own {}", planner.ignored),
     ):
@@ -61,11 +64,16 @@ def blind_spots(planner: TrialPlanner, singles: Sequence[Trial]) -> Iterator[str
         yield "lost writes: the mesh has no keys or permanent instances"
     if any(0 < len(trial.callers) < len(planner.called) for trial in singles):
         yield "in each run, most services that have no instance at the fault"
+    yield "cuts of single hosts, and of several zones or regions from the others"
+    if len(mesh.zones) > len(mesh.regions) > 0:
+        yield "single links between zones of different regions"
+    yield "the calls that the faulty hosts make themselves, also under packet loss"
     yield "more than one caller in each zone; slow hosts, lost disks, one-way links"
-    yield f"packet loss other than {percent(GRAY_LOSS)}; pauses; applications that fail or hang"
+    yield f"packet loss other than {percent(GRAY_LOSS)}; delays; pauses"
+    yield "applications that fail or hang"
     unmarked = "" if layout.seeds else " (the file marks none)"
     yield f"joins and restarts while the seeds are lost{unmarked}; the recovery after a fault"
     if planner.needs:
-        yield "loss, delay and retries in calls for needs, which send no packets"
+        yield "the moments after a crash or cut in which an instance still calls a dead one"
     yield "dependencies between services that the file does not give as needs"
     yield "the capacity of the remaining instances; compare-and-set"

@@ -9,7 +9,7 @@ from real.command_line import gossamer
 from real.needed import outside_ci
 
 from gossamer.simulations.outages import OutageSearch
-from gossamer.simulations.outages._faults import single_faults
+from gossamer.simulations.outages._faults import Fault, by_kind, single_faults
 from gossamer.simulations.outages._trials import TrialPlanner
 from gossamer.simulations.scenario import Layout, load_scenario, toml_lines
 from gossamer.simulations.sweep import Failed, Finished
@@ -97,7 +97,7 @@ def test_findings_are_ranked_merged_repeatable_and_gone_after_a_fix():
 def test_pairs_respect_the_budget():
     report = search(REDUNDANT, pair_budget=0)
     assert report.passed
-    assert report.not_tried[0].startswith("12 of 12 pairs")
+    assert report.not_tried[0].startswith("7 of 7 pairs")
     report = search(REDUNDANT, pair_budget=600)
     assert summaries(report) == ["db is down for all callers if p0 dies and p1 dies"]
     assert "pairs" not in report.not_tried[0]
@@ -198,7 +198,7 @@ def test_a_late_outage_gets_a_longer_run():
 
 @pytest.mark.parametrize(("offline", "converged"), [(1, True), (0, False)])
 def test_writes_that_a_restart_did_not_restore_are_no_pass(offline, converged):
-    writes = {"offline": offline, "losses": [], "lost_safe": 0}
+    writes = {"offline": offline, "losses": [], "lost": 0}
     result = {"reach": [], "writes": writes, "converged": converged}
     mesh = "peers = 2\nworkload = { stored_keys = 1 }"
     [undecided] = search(mesh, lambda runs: (Finished(run, result) for run in runs)).undecided
@@ -287,7 +287,7 @@ def test_a_root_cause_without_callers_is_ranked_by_all_that_falls_with_it():
         "api": "it needs auth, which needs kafka",
     }
     assert "calls of batch: no [[caller]]" in report.not_tried
-    assert any("loss, delay and retries" in line for line in report.not_tried)
+    assert any("still calls a dead one" in line for line in report.not_tried)
     repeated = gossamer("simulate", "out/finding-1.toml", "--no-advise")
     assert "\nFAILED: kafka is down: " in repeated.out
 
@@ -308,3 +308,116 @@ def test_a_trial_calls_all_that_need_what_its_fault_touches_and_outlasts_their_l
 
     assert list(trial.callers) == names
     assert trial.document["duration"] > 100 + 15
+
+
+THREE_ZONES = """
+peers = 3
+zone = [{ name = "a" }, { name = "b" }, { name = "c" }]
+workload = { instances = 0 }
+service = [{ name = "web", needs = ["auth"] }, { name = "auth", instances = { a = 1, b = 1 } }]
+caller = [{ service = "web", prefer_zone = true }]
+"""
+
+
+def faults_of(text):
+    Path("mine.toml").write_text(text)
+    planner = TrialPlanner("mine.toml", 15)
+    faults = single_faults(planner.mesh, planner.layout)
+    for fault in faults:
+        planner.plan((fault,)).scenario()
+    return faults
+
+
+@pytest.mark.long
+def test_a_zone_that_is_cut_off_from_both_others_loses_what_only_they_have():
+    assert summaries(search(THREE_ZONES)) == [
+        "auth is down for callers in c if zone c is cut off; web falls with it"
+    ]
+    assert gossamer("simulate", "out/finding-1.toml", "--no-advise").code == 1
+
+
+@pytest.mark.parametrize(
+    ("mesh", "cuts"),
+    [
+        ('zone = [{ name = "a" }, { name = "b" }]', []),
+        ('region = [{ name = "eu" }, { name = "us" }]', []),
+        (
+            'region = [{ name = "x" }, { name = "y" }, { name = "z" }]',
+            [["x", ["y", "z"]], ["y", ["x", "z"]], ["z", ["x", "y"]]],
+        ),
+        (
+            """region = [{ name = "eu" }, { name = "us" }]
+            zone = [
+              { name = "a", region = "eu" }, { name = "b", region = "eu" },
+              { name = "c", region = "us" },
+            ]""",
+            [["a", ["b", "c"]], ["b", ["a", "c"]]],
+        ),
+    ],
+)
+def test_each_zone_and_region_is_cut_off_unless_a_link_does_that(mesh, cuts):
+    faults = faults_of(f"peers = 9\n{mesh}")
+    assert [fault.event["cut"] for fault in faults if "cut off" in fault.text] == cuts
+
+
+@pytest.mark.parametrize(
+    "difference",
+    [
+        'disks = "p1"',
+        'member = [{ name = "p0" }, { name = "p1", seed = true }]',
+        'service = [{ name = "db", peers = "p1" }]',
+        'service = [{ name = "db" }, { name = "db", peers = "p1" }]',
+        'service = [{ name = "db", peers = "p1", lease = 9, external = true }]',
+        'service = [{ name = "db", lease = 9, external = true, fallback = "p1" }]',
+        'service = [{ name = "db" }]\ncaller = [{ service = "db", peers = "p1" }]',
+        'service = [{ name = "db" }]\ncaller = [{ service = "db", fallback = "p1" }]',
+    ],
+)
+def test_a_peer_that_differs_in_anything_has_its_own_trials(difference):
+    difference = difference.replace('name = "p', 'name = "m')
+    kinds = by_kind(faults_of(f"peers = 4\n{difference}"))
+    deaths = [alike for alike in kinds if alike[0].host and not alike[0].gray]
+    assert [[min(fault.peers) for fault in alike] for alike in deaths] == [[0, 2, 3], [1]]
+
+
+def test_the_number_of_trials_does_not_grow_with_peers_that_play_the_same_part():
+    def tried(peers):
+        report = search(THREE_ZONES.replace("peers = 3", f"peers = {peers}"), failing)
+        return {row["fault"]: row["stands_for"] for row in report.as_json()["tried"]}
+
+    small, large = tried(9), tried(60)
+
+    assert len(small) == len(large)
+    assert large["p0 dies"] == {}
+    assert large["p1 dies"] == {"p1": tuple(f"p{number}" for number in range(2, 20))}
+
+
+@pytest.mark.long
+@outside_ci
+def test_shared_trials_have_the_outages_that_each_host_has_in_its_own(monkeypatch):
+    mesh = """
+        peers = 8
+        zone = [{ name = "a" }, { name = "b" }]
+        workload = { instances = 0 }
+        service = [
+          { name = "api", needs = ["db"] },
+          { name = "db", peers = "p1" },
+          { name = "cache", peers = "p4..p6" },
+        ]
+        caller = [{ service = "api" }, { service = "cache" }]
+    """
+
+    def down(report):
+        return {
+            row["fault"].replace(host, other, 1): row["down"]
+            for row in report.as_json()["tried"]
+            for host, others in (row["stands_for"] or {"": ()}).items()
+            for other in (host, *others)
+        }
+
+    shared = search(mesh)
+    monkeypatch.setattr(Fault, "kind", property(lambda fault: fault))
+    each = search(mesh)
+
+    assert len(shared.verdicts) < len(each.verdicts)
+    assert (down(shared), summaries(shared)) == (down(each), summaries(each))

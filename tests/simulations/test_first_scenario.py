@@ -47,7 +47,7 @@ def test_the_first_example_of_the_reference_counts_the_partition(capsys):
 def test_the_search_of_the_guide_keeps_a_failing_run_that_the_command_repeats(
     tmp_path, monkeypatch
 ):
-    [program], names = code_blocks(manual_page("simulate.md"), "py"), {}
+    [program], names = code_blocks(manual_page("sweeps.md"), "py"), {}
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("sys.argv", ["search.py", "1"])
 

@@ -55,6 +55,12 @@ def test_the_verdict_says_from_when_a_recovery_counts(events, said):
     assert re.sub(TIME, "T", verdict(report)[1]) == f"all peers {said}"
 
 
+def test_the_verdict_gives_the_time_of_one_crash_once():
+    report = run({"at": 1, "crash": "p1", "host": True})
+
+    assert re.sub(TIME, "T", verdict(report)[1]) == "all peers knew of the crash within T"
+
+
 def test_faults_with_one_recovery_are_timed_from_the_last():
     log = EventLog()
     report = run({"at": 1, "every": 3, "times": 3, "crash": 1, "host": True}, peers=8, log=log)

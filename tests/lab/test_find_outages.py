@@ -99,7 +99,10 @@ def test_three_planted_weaknesses_are_found_and_real(lab, tmp_path):
     register(peers["db-1"], "payments")
     register(peers["web-4"], "payments")
     register(peers["web-4"], "search")
-    settle(peers, 8)
+    # Each zone needs its own instances, since it may be cut off.
+    register(peers["web-3"], "payments")
+    register(peers["web-1"], "search")
+    settle(peers, 10)
     code, report = find_outages(peers["web-1"], tmp_path)
     assert (code, report["findings"], report["undecided"]) == (0, [], [])
     assert outages_without(lab, peers, ZONES["b"]) == {}

@@ -366,7 +366,7 @@ def test_each_zone_and_region_is_cut_off_unless_a_link_does_that(mesh, cuts):
         'disks = "p1"',
         'member = [{ name = "p0" }, { name = "p1", seed = true }]',
         'service = [{ name = "db", peers = "p1" }]',
-        'service = [{ name = "db" }, { name = "db", peers = "p1" }]',
+        'service = [{ name = "db", instances = { p0 = 1, p1 = 2, p2 = 1, p3 = 1 } }]',
         'service = [{ name = "db", peers = "p1", lease = 9, external = true }]',
         'service = [{ name = "db", lease = 9, external = true, fallback = "p1" }]',
         'service = [{ name = "db" }]\ncaller = [{ service = "db", peers = "p1" }]',

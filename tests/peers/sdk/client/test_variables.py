@@ -6,7 +6,7 @@ import pytest
 from real.command_line import gossamer
 
 from gossamer import BadInput, PeerConfig, run_in_thread
-from gossamer.client import AccessDenied, AsyncClient, AttachedPeer, Client, attach
+from gossamer.client import AccessDenied, AsyncClient, AttachedPeer, Client, Unreachable, attach
 from gossamer.testing import memory_mesh
 
 pytestmark = [pytest.mark.sockets, pytest.mark.extras]
@@ -72,7 +72,10 @@ def test_the_shells_token_never_goes_to_a_given_address(shells_peer, connect):
 def test_offline_only_from_env_reads_them(default_peer, shells_peer, monkeypatch):
     monkeypatch.setattr("gossamer.peers.runtime.offline._is_on", True)
     with Client() as plain, Client.from_env() as asked:
-        assert (plain.info().name, asked.info().name) == ("default", "shell")
+        assert asked.info().name == "shell"
+        for request in (plain.info, lambda: next(plain.watch()), Client(token="t" * 40).info):
+            with pytest.raises(Unreachable, match="offline, and the client has no address"):
+                request()
 
 
 @pytest.mark.parametrize("connect", [attach, Client, AsyncClient, AsyncClient.from_env])

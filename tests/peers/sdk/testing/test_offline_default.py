@@ -1,4 +1,4 @@
-"""Without a setting, pytest's own process stays out of a mesh that runs beside it."""
+"""Without a setting, a test runner's process stays out of a mesh that runs beside it."""
 
 import os
 import subprocess
@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 from manual import code_blocks, manual_page, named_files
 from real.http_services import http_services
+from real.needed import outside_ci
 
 from gossamer import PeerConfig, run_in_thread
 
@@ -173,3 +174,90 @@ def test_the_default_ends_with_the_run_but_not_for_the_handles_of_tests(beside):
     files = {"shop.py": SHOP, "test_order.py": ORDER + _UNUSED, "main.py": _GOES_ON}
     assert NOTE in beside.run(files, "main.py", *PYTEST)
     assert beside.traces() == ["after-the-run"]
+
+
+_WRITES = """
+from gossamer.client import Client, Unreachable, attach
+
+def write():
+    attach().kv.put("attached", "test")
+    try:
+        Client().kv.put("client", "test")
+    except Unreachable:
+        pass
+"""
+
+_CASES = """
+from writes import write
+from {} as Case
+
+class First(Case):
+    def test_write(self):
+        write()
+
+class Second(First):
+    pass
+
+if __name__ == "__main__":
+    from unittest import main
+    main()
+"""
+
+_MANAGE = """
+import gossamer.client
+from django.core.management import execute_from_command_line
+
+if __name__ == "__main__":
+    execute_from_command_line()
+"""
+
+_SELF_TEST = """
+import unittest
+from writes import write
+
+unittest.TextTestRunner().run(unittest.FunctionTestCase(write))
+"""
+
+_PROJECT = {
+    "writes.py": _WRITES,
+    "test_plain.py": _CASES.format("unittest import TestCase"),
+    "test_django.py": _CASES.format("django.test import SimpleTestCase"),
+    "settings.py": 'SECRET_KEY = "x"',
+    "manage.py": _MANAGE,
+    "server.py": _SELF_TEST,
+    "testimonials.py": _SELF_TEST,
+    "worker.py": "import django, writes; writes.write()",
+    "test_traffic.py": "from unittest import mock; import writes; writes.write()",
+}
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "-m unittest test_plain",
+        "test_plain.py",
+        pytest.param("manage.py test test_django", marks=outside_ci),
+        "manage.py test test_django --parallel 2",
+        pytest.param("-m django test test_django --parallel 2", marks=outside_ci),
+    ],
+)
+def test_other_runners_leave_no_trace(beside, line):
+    beside.run(_PROJECT, *line.split(), DJANGO_SETTINGS_MODULE="settings")
+    assert beside.traces() == []
+
+
+@pytest.mark.parametrize(
+    ("line", "variable"),
+    [
+        ("-m unittest test_plain", "0"),
+        ("server.py", ""),
+        ("testimonials.py", ""),
+        ("worker.py test", ""),
+        ("test_traffic.py", ""),
+        ("manage.py shell -c __import__('writes').write() -v0", ""),
+    ],
+)
+def test_other_programs_stay_online(beside, line, variable):
+    variables = {"DJANGO_SETTINGS_MODULE": "settings", "GOSSAMER_OFFLINE": variable}
+    beside.run(_PROJECT, *line.split(), **variables)
+    assert beside.traces() == ["attached", "client"]

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import cached_property
 from random import Random
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from .own_namespace import OwnNamespace
 
@@ -31,6 +31,11 @@ class HasHooks:
     def _own_namespace(self) -> OwnNamespace:
         return OwnNamespace()
 
+    @property
+    def _literal(self) -> Any:
+        """An object whose `lookup`, `traffic` and `knows` take names literally."""
+        return self
+
 
 def hooks_of(peer: Any) -> Hooks:
     """Return the hooks of a peer or a handle; any other object keeps its own results."""
@@ -39,6 +44,15 @@ def hooks_of(peer: Any) -> Hooks:
         hooks: Hooks = peer._balancer_hooks
         return hooks
     return Hooks(peer)
+
+
+def literal[Handle](peer: Handle) -> Handle:
+    """Return the form of a handle for names that are full already; any other object as it is.
+
+    That of a `Peer` has all its methods. Others have only those that balancers call.
+    """
+    found: Handle = cast(HasHooks, peer)._literal if issubclass(type(peer), HasHooks) else peer
+    return found
 
 
 def own_namespace_of(peer: Any) -> OwnNamespace:

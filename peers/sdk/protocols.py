@@ -326,12 +326,21 @@ class Handle(Protocol):
         ...
 
     def report_check(
-        self, service: str, id: str, check: str, status: CheckStatus, *, output: str | None = None
+        self,
+        service: str,
+        id: str,
+        check: str,
+        status: CheckStatus,
+        *,
+        output: str | None = None,
+        namespace: str | None = None,
     ) -> None:
         """Report the result of a check with a `ttl`: `passing`, `warning` or `critical`."""
         ...
 
-    def check_runs(self, service: str, id: str) -> Sequence[CheckRun]:
+    def check_runs(
+        self, service: str, id: str, *, namespace: str | None = None
+    ) -> Sequence[CheckRun]:
         """Return the latest result of each check of an instance, with its full output."""
         ...
 
@@ -386,7 +395,9 @@ class Handle(Protocol):
         """Split members off into a separate mesh, persistently; return the result for each."""
         ...
 
-    def accept_loss(self, service: str | None = None, *, region: str | None = None) -> int:
+    def accept_loss(
+        self, service: str | None = None, *, namespace: str | None = None, region: str | None = None
+    ) -> int:
         """Drop the instances that self-preservation keeps, at all peers; return how many."""
         ...
 
@@ -409,6 +420,7 @@ class Handle(Protocol):
         members: str | Sequence[str] | None = None,
         zone: str | None = None,
         service: str | None = None,
+        namespace: str | None = None,
     ) -> QueryResult:
         """Query members, this peer too; return when all have replied, or after `timeout`."""
         ...
@@ -539,12 +551,21 @@ class AsyncHandle(Protocol):
         ...
 
     async def report_check(
-        self, service: str, id: str, check: str, status: CheckStatus, *, output: str | None = None
+        self,
+        service: str,
+        id: str,
+        check: str,
+        status: CheckStatus,
+        *,
+        output: str | None = None,
+        namespace: str | None = None,
     ) -> None:
         """Report the result of a check with a `ttl`: `passing`, `warning` or `critical`."""
         ...
 
-    async def check_runs(self, service: str, id: str) -> Sequence[CheckRun]:
+    async def check_runs(
+        self, service: str, id: str, *, namespace: str | None = None
+    ) -> Sequence[CheckRun]:
         """Return the latest result of each check of an instance, with its full output."""
         ...
 
@@ -603,7 +624,9 @@ class AsyncHandle(Protocol):
         """Split members off into a separate mesh, persistently; return the result for each."""
         ...
 
-    async def accept_loss(self, service: str | None = None, *, region: str | None = None) -> int:
+    async def accept_loss(
+        self, service: str | None = None, *, namespace: str | None = None, region: str | None = None
+    ) -> int:
         """Drop the instances that self-preservation keeps, at all peers; return how many."""
         ...
 
@@ -626,6 +649,7 @@ class AsyncHandle(Protocol):
         members: str | Sequence[str] | None = None,
         zone: str | None = None,
         service: str | None = None,
+        namespace: str | None = None,
     ) -> QueryResult:
         """Query members, this peer too; return when all have replied, or after `timeout`."""
         ...
@@ -667,11 +691,13 @@ class AsyncView(AsyncHandle, Protocol):
         """As `register`; also return whether the instance is new."""
         ...
 
-    async def traffic(self, service: str) -> Traffic | None:
+    async def traffic(self, service: str, *, namespace: str | None = None) -> Traffic | None:
         """Return the traffic rules of a service; None if it never had any."""
         ...
 
-    async def index(self, service: str | None, *, region: str | None = None) -> int:
+    async def index(
+        self, service: str | None, *, namespace: str | None = None, region: str | None = None
+    ) -> int:
         """Return the index of a service, or of the registry, which grows with every change."""
         ...
 
@@ -681,6 +707,7 @@ class AsyncView(AsyncHandle, Protocol):
         index: int,
         timeout: float | None = None,
         *,
+        namespace: str | None = None,
         region: str | None = None,
     ) -> int:
         """Return the index of a service, or of the registry, as soon as it is not `index`."""

@@ -25,7 +25,7 @@ class _Author(TypedDict, total=False):
 
 
 class _Placed(TypedDict, total=False):
-    namespace: Annotated[str | None, "The namespace of the service; the default one if omitted."]
+    namespace: Annotated[str | None, "The namespace of the service; the program's if omitted."]
 
 
 class OverrideFields(StatusFields, _Author, _Placed, total=False):

@@ -31,12 +31,12 @@ from real.web_servers import servers_in
 
 from gossamer import BadInput, NoInstanceError, PeerConfig, as_async, run_in_thread
 from gossamer.balance import Balancer
-from gossamer.client import AsyncClient, Client, attach
+from gossamer.client import Client, attach
 from gossamer.contrib import django, flask
 from gossamer.contrib.asgi import lifespan
 from gossamer.contrib.httpx import async_transport, transport
-from gossamer.peers.sdk.contrib import ignored_settings
 from gossamer.peers.sdk.contrib.django_project import _UnconfiguredPeers
+from gossamer.peers.sdk.embedding import blocking_view
 
 pytestmark = [pytest.mark.extras, pytest.mark.sockets, pytest.mark.long]
 
@@ -59,8 +59,9 @@ def register_pay():
 @pytest.fixture
 def peer(register_pay):
     with run_in_thread(PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0")) as peer:
-        register_pay(peer)
-        peer.register("auth", port=1)
+        # Through another handle, so that this one reads the variable only in the test.
+        register_pay(blocking_view(peer))
+        blocking_view(peer).register("auth", port=1)
         yield peer
 
 
@@ -103,13 +104,20 @@ def test_every_client_of_a_helper_stays_in_its_namespace(given, monkeypatch):
         assert reached(handles[0], namespace="") == "p"
 
 
-def test_a_helper_in_the_default_namespace_calls_there_and_warns(given, monkeypatch, caplog):
-    ignored_settings._warn_of_namespace.cache_clear()
+@pytest.mark.parametrize(
+    ("fields", "service", "called"), [({}, "staging/shop", "s"), ({"namespace": ""}, "shop", "p")]
+)
+def test_a_helper_without_a_namespace_has_that_of_the_variable(
+    peer, given, monkeypatch, fields, service, called
+):
     monkeypatch.setenv("GOSSAMER_NAMESPACE", "staging")
-    with serving(given) as handles:
+    with serving(given, id="shop-1", **fields) as handles:
         for handle in handles:
-            assert balanced(Balancer(handle, "pay")) == handle.choose("pay").id == "p"
-    assert caplog.text.count("GOSSAMER_NAMESPACE is 'staging'") == 1
+            assert balanced(Balancer(handle, "pay")) == handle.choose("pay").id == called
+            eventually(lambda handle=handle: handle.knows("shop"), 60)
+            assert handle.report("shop", "shop-1", "DOWN").service == service
+        listed = [each.name for each in handles[0].services("*") if "shop" in each.name]
+        assert listed == [service]
 
 
 def test_without_a_helper_the_variable_decides(peer, monkeypatch):
@@ -146,8 +154,8 @@ def test_a_handle_with_helpers_in_two_namespaces_raises(given):
 
 @pytest.mark.parametrize("attaches", [False, True])
 def test_nothing_falls_back_and_the_error_names_the_step(peer, monkeypatch, attaches):
-    peer.deregister("staging/pay", "s")
     monkeypatch.setenv("GOSSAMER_NAMESPACE", "staging")
+    peer.deregister("pay", "s")
     with ExitStack() as stack:
         handle = stack.enter_context(attach(address_of(peer), first_wait=60)) if attaches else peer
         for call in CLIENTS.values():
@@ -171,7 +179,7 @@ def test_a_token_for_one_namespace_gets_the_usual_error(tmp_path, monkeypatch):
         run_in_thread(config) as peer,
         attach(address_of(peer), token=token, first_wait=60) as program,
     ):
-        peer.register("pay", port=1)
+        peer.register("pay", port=1, namespace="")
         with pytest.raises(NoInstanceError, match="'staging/pay' can be chosen: check the name"):
             balanced(Balancer(program, "pay"))
         peer.register("pay", id="s", port=2, namespace="staging")
@@ -179,47 +187,18 @@ def test_a_token_for_one_namespace_gets_the_usual_error(tmp_path, monkeypatch):
         assert balanced(Balancer(program, "pay")) == "s"
 
 
-def assert_choose_needs_a_namespace(choose):
-    for plain in ({}, {"namespace": None}, {"tag": "v2"}):
-        with pytest.raises(BadInput, match="pass namespace='staging', or namespace=''"):
-            choose("pay", **plain)
-    assert choose("pay", namespace="staging").id == choose("staging/pay").id == "s"
-    assert choose("pay", namespace="").id == "p"
-
-
-def test_choose_refuses_a_plain_name_under_a_helper(given):
-    with serving(given, namespace="staging") as handles:
+def test_a_helper_leaves_the_same_service_of_the_default_namespace_alone(peer, given):
+    with Client(address_of(peer)) as other_program:
+        other_program.register("shop", id="shop-1", port=1)
+    production = peer.find("shop", "shop-1", namespace="")
+    with serving(given, id="shop-1", namespace="staging") as handles:
         for handle in handles:
-            assert_choose_needs_a_namespace(handle.choose)
-            with pytest.raises(BadInput, match="namespace='staging'"):
-                asyncio.run(as_async(handle).choose("pay"))
-
-
-def test_choose_refuses_a_plain_name_with_the_variable(peer, monkeypatch):
-    async def choose_async(*args, **filters):
-        async with AsyncClient(address_of(peer)) as client:
-            return await client.choose(*args, **filters)
-
-    monkeypatch.setenv("GOSSAMER_NAMESPACE", "staging")
-    with attach(address_of(peer), first_wait=60) as program, Client(address_of(peer)) as client:
-        for handle in (peer, peer._target, program, client):
-            assert_choose_needs_a_namespace(handle.choose)
-    assert_choose_needs_a_namespace(lambda *args, **kw: asyncio.run(choose_async(*args, **kw)))
-
-
-def test_lookups_registrations_and_keys_do_not_follow(peer, monkeypatch):
-    monkeypatch.setenv("GOSSAMER_NAMESPACE", "staging")
-    with attach(address_of(peer), first_wait=60) as program:
-        for handle in (peer, program):
-            lifespan(handle, "shop", port=1, namespace="staging")
-            with handle.watch("pay") as watch:
-                lookups = handle.lookup("pay"), handle.wait_for("pay", timeout=60), next(watch)
-            assert [found.id for lookup in lookups for found in lookup] == ["p"] * 3
-            instance = handle.register("extra", port=2)
-            assert instance.service == "extra"
-            handle.deregister(instance.service, instance.id)
-            handle.kv.put("mode", "x")
-    assert (peer.knows("extra"), peer.kv.keys()) == (False, ["mode"])
+            assert handle.choose("pay").id == asyncio.run(as_async(handle).choose("pay")).id == "s"
+            assert handle.choose("pay", namespace="").id == "p"
+            eventually(lambda handle=handle: handle.knows("shop"), 60)
+            handle.set_status("shop", "shop-1", "OUT_OF_SERVICE")
+        handles[0].deregister("shop", "shop-1")
+    assert peer.find("shop", "shop-1", namespace="") == production
 
 
 def test_offline_handles_keep_their_namespaces_at_one_peer(register_pay, monkeypatch):
@@ -230,7 +209,7 @@ def test_offline_handles_keep_their_namespaces_at_one_peer(register_pay, monkeyp
     try:
         assert [balanced(Balancer(peer, "pay")) for peer in (staging, default)] == ["s", "p"]
         assert default.choose("pay").id == "p"
-        assert_choose_needs_a_namespace(staging.choose)
+        assert staging.choose("pay").id == "s"
     finally:
         staging.leave()  # the next user of the offline peer gets a new one
 

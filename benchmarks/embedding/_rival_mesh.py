@@ -149,10 +149,11 @@ class Mesh:
         member.process.stdin.write(b"%d\n" % version)
         return version
 
-    def add_member(self) -> None:
-        """Start a member, and note its CPU time until it has seen the seed."""
+    def add_member(self, host: Host | None = None) -> None:
+        """Start a member, by default on a new host; note its CPU time until it sees the seed."""
         seeds = [seed.reports["address"][0][0] for seed in self.members[:1]]
-        host = None if self._lab is None else self._lab.host()
+        if host is None and self._lab is not None:
+            host = self._lab.host()
         member = Member(self._contender, f"m{len(self._started)}", seeds, host)
         self._stack.callback(member.kill)
         self._started.append(member)
@@ -221,6 +222,26 @@ class Mesh:
         self._wait(lambda: None not in delays(REMOVED), timeout)
         victim.kill()
         return delays(SUSPECT, REMOVED), delays(REMOVED)
+
+    def drop_last_host(self, timeout: float) -> Delays:
+        """Drop the packets of the newest host; return the delays until all its members are avoided.
+
+        The mesh is of no further use.
+        """
+        victims = [member for member in self.members if member.host is self.members[-1].host]
+        del self.members[-len(victims) :]
+        began = time.time()
+        self.drop(victims[0])
+
+        def delays() -> Delays:
+            return [
+                delay
+                for victim in victims
+                for delay in self._delays(victim, began, {SUSPECT, REMOVED}.__contains__, timeout)
+            ]
+
+        self._wait(lambda: None not in delays(), timeout)
+        return delays()
 
     def fail_while_stalling(
         self, stall: float, after: float, timeout: float

@@ -2,7 +2,7 @@
 
     python -m benchmarks rivals [--against DIR] [--only gossamer zenoh] [--rows killed] [--tuned]
 
-It takes about 40 minutes, and prints a table in Markdown. The first run installs kinship and Zenoh
+It takes about an hour, and prints a table in Markdown. The first run installs kinship and Zenoh
 and builds memberlist under build/; benchmarks/support/others.py says from where.
 The members log to build/bench/rivals.log.
 
@@ -19,11 +19,15 @@ others. The members themselves note when they see something, so no figure depend
   can avoid a member once it is suspect. memberlist and Zenoh tell applications only of removals.
 - dropped: the same for a host whose packets nftables drops in both directions. Each member has its
   own network namespace, so this needs root. The time includes the run of `nft`.
+  With `--members 2`, the mesh has three hosts.
+- server: the same for a host with four members, as a web server with four workers has. Each fault
+  gets a new mesh.
 - stalls: the same for a silent one of eight, while SIGSTOP and SIGCONT stall every member for one
   second in two, as a thread does that holds the GIL. Each of 5 faults gets a new mesh.
 - costs: the CPU time of a process until it has joined, with the interpreter and the imports; then
   the CPU time and the private memory of an idle member. Here all meshes run at once, since the
-  speed of a machine drifts by more than two releases differ.
+  speed of a machine drifts by more than two releases differ. As root, each member has its own
+  network namespace, since Gossamer sends no pulses on loopback.
 
 A change that some member lacks after 3 s, or a fault after 15 s (60 s with stalls), counts as
 incomplete. It stays in the figures as "over" that timeout.
@@ -63,6 +67,7 @@ SETTLE = 1.5
 IDLE_AFTER = 5.0
 # Gossamer takes a third silent member within a minute for a partition, and keeps its instances.
 SILENT_PER_MESH = 2
+WORKERS = 4
 
 # Twice the default retransmissions, so that gossip hardly ever misses a member.
 TUNED_SWIM = {
@@ -94,7 +99,7 @@ FAULTS = {
     "silent": Fault("silent process", Mesh.stop, SILENT_PER_MESH),
     "dropped": Fault("dropped packets", Mesh.drop, SILENT_PER_MESH, needs_hosts=True),
 }
-ROWS = ("changes", *FAULTS, "stalls", "costs")
+ROWS = ("changes", *FAULTS, "server", "stalls", "costs")
 
 
 def python_member(label: str, python: str, script: str, import_path: Path) -> Contender:
@@ -196,8 +201,13 @@ def measure_costs(contenders: Sequence[Contender], options: Namespace) -> list[d
         return [sum(map(cpu, pids(mesh))) / options.members for mesh in meshes]
 
     log("costs")
+    on_hosts = not unavailable()
+    where = "across hosts" if on_hosts else "on loopback"
     with ExitStack() as stack:
-        meshes = [stack.enter_context(open_mesh(each, options.members)) for each in contenders]
+        meshes = [
+            stack.enter_context(open_mesh(each, options.members, on_hosts=on_hosts))
+            for each in contenders
+        ]
         time.sleep(IDLE_AFTER)
         at_start = cpu_per_member()
         time.sleep(options.idle)
@@ -207,7 +217,9 @@ def measure_costs(contenders: Sequence[Contender], options: Namespace) -> list[d
                 "idle: private memory": (
                     f"{median(memory(pid).private for pid in pids(mesh)):.0f} MiB"
                 ),
-                "idle: CPU time per second": f"{1000 * (after - before) / options.idle:.2f} ms",
+                f"idle: CPU time per second, {where}": (
+                    f"{1000 * (after - before) / options.idle:.2f} ms"
+                ),
             }
             for mesh, before, after in zip(meshes, at_start, cpu_per_member(), strict=True)
         ]
@@ -242,6 +254,23 @@ def measure_faults(
         f"{fault.label}: all remove it": format_faults(removed),
     }
     return rows, false_removals
+
+
+def measure_server(contender: Contender, options: Namespace) -> dict[str, str]:
+    """Return the row of a host with several members, whose packets are dropped."""
+    label = f"dropped packets, {WORKERS} workers"
+    if reason := unavailable():
+        return {label: f"not measured: {reason}"}
+    trials = []
+    for number in range(options.faults):
+        with open_mesh(contender, options.members, on_hosts=True) as mesh:
+            mesh.add_member()
+            for _ in range(WORKERS - 1):
+                mesh.add_member(mesh.members[-1].host)
+            mesh.converge()
+            time.sleep(SETTLE + number * 0.618 % 1)
+            trials.append(mesh.drop_last_host(FAULT_TIMEOUT))
+    return {f"{label}: all avoid them": format_faults(trials)}
 
 
 def measure_stalls(contender: Contender, options: Namespace) -> dict[str, str]:
@@ -282,6 +311,8 @@ def measure(contender: Contender, options: Namespace) -> dict[str, str]:
         false_removals.append(removals)
     if false_removals:
         rows["removals of healthy members"] = str(sum(false_removals))
+    if "server" in options.rows:
+        rows |= measure_server(contender, options)
     if "stalls" in options.rows:
         rows |= measure_stalls(contender, options)
     return rows
@@ -310,8 +341,8 @@ def parse_options() -> Namespace:
     parser.add_argument("--idle", type=float, default=30, metavar="SECONDS")
     options = parser.parse_args()
     counts = options.changes, options.faults, options.stalled_faults, options.max_wait, options.idle
-    if options.members < 3 or min(counts) <= 0:
-        parser.error("it needs at least three members, and other numbers above 0")
+    if options.members < 2 or min(counts) <= 0:
+        parser.error("it needs at least two members, and other numbers above 0")
     return options
 
 

@@ -7,6 +7,7 @@ from operator import index
 import trio
 
 from ._clock import VirtualClock
+from ._pulses import PulseLink
 from ._stream import StreamEnd
 
 # The sender waits when this many bytes are in flight or unread.
@@ -103,6 +104,10 @@ class MemoryStream(trio.abc.HalfCloseableStream):
             else:
                 self.end.leave()
             self._changed.unpark_all()
+
+    def link(self, drain: Callable[[], None]) -> PulseLink:
+        """Return the kernel's side of this stream, for the pulses of a lifeline."""
+        return PulseLink(self.end, drain)
 
     # StreamHandler: called by the simulated stream
 

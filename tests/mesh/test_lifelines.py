@@ -5,7 +5,7 @@ from samples.keys import KeyHolders, key, ring
 
 from gossamer.gossip import MemberFailed, MemberLeft, MemberSuspected, Status
 from gossamer.simulations import Block, Mesh, PacketKind, Rule
-from gossamer.simulations.network import DROP
+from gossamer.simulations.network import DROP, PulseLink
 from gossamer.simulations.network._packet import PortUnreachable
 
 pytestmark = pytest.mark.long
@@ -176,7 +176,16 @@ def test_a_firewall_that_resets_all_idle_streams_gets_nobody_accused_and_ever_fe
     assert mesh.accused() == []
 
 
-def test_behind_a_nat_that_forgets_idle_streams_the_regular_probe_finds_a_kill():
+def test_pulses_keep_a_nat_from_forgetting_a_lifeline():
+    mesh = Mesh(1, trace=False)
+    mesh.fabric.add(ForgetfulNat(idle=30))
+    peers = mesh.settle(6)
+    mesh.run_for(60)
+    assert seconds_to_remove(mesh, peers[0]) < SOON
+
+
+def test_behind_a_nat_that_forgets_idle_streams_the_regular_probe_finds_a_kill(monkeypatch):
+    monkeypatch.setattr(PulseLink, "heard", lambda _: 0)  # a system without pulses
     mesh = Mesh(1, trace=False)
     mesh.fabric.add(ForgetfulNat(idle=30))
     peers = mesh.settle(6)

@@ -23,12 +23,16 @@ def turns(caller: Gossip, callee: Gossip) -> list[list[Event]]:
     while call.outbox or answer.outbox:
         while call.outbox:
             answer.receive(call.outbox.pop(0), NOW)
+            call.produce()
         while answer.outbox:
             call.receive(answer.outbox.pop(0), NOW)
             found.append([*caller.take_output(NOW).events])
             while call.steps:
                 call.step(NOW)
                 found.append([*caller.take_output(NOW).events])
+        call.produce()
+    assert answer.finished
+    call.fail("closed", NOW)  # a side with frames left to make waits for the stream's end
     assert (call.finished, call.failed) == (True, False)
     return found
 

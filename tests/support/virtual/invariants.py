@@ -154,6 +154,8 @@ def check_removed(
 class DatagramLimit(Rule):
     """The first rule of a network; it measures the size of every datagram sent."""
 
+    longest_delay = 0.0
+
     def __init__(self) -> None:
         self.largest = 0
 

@@ -30,7 +30,7 @@ class _LongLinks(Rule):
     """Delays the packets between regions."""
 
     def __init__(self, delay: float) -> None:
-        self._delay = delay
+        self._delay = self.longest_delay = delay
 
     def judge(self, packet: Packet, fabric: object) -> None:
         if packet.source[0].split(".")[1] != packet.destination[0].split(".")[1]:

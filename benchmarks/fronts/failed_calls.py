@@ -4,8 +4,9 @@ It needs root, nftables, and the Consul and Traefik of `make interop`. It takes 
 
 Each column of each run has five hosts of its own in network namespaces: Consul's one server or our
 one seed, three hosts with an application, and the caller's. Every host runs an agent or a peer with
-default settings. Traefik has the files of deploy/traefik, but no retries; where it polls, it does
-so every 15 s, its default. The column `httpx` calls by name instead, also without retries.
+default settings. Traefik has the files of deploy/traefik and a default certificate, but no retries;
+where it polls, it does so every 15 s, its default. The column `httpx` calls by name instead, also
+without retries.
 
 The application loads for 5 s, and serves for 3 s after it has deregistered at SIGTERM. With
 Gossamer, it attaches with the ASGI helper, and has no health check. With Consul, it registers an
@@ -44,7 +45,7 @@ from real.namespaces import unavailable
 from real.processes import GOSSAMER, eventually
 from vendors.consul_programs import PROGRAMS
 from vendors.eureka_programs import START_LIMIT, Program, ends
-from vendors.gateway_programs import DEPLOY
+from vendors.gateway_programs import DEPLOY, write_default_certificate
 
 from benchmarks.fronts import _failed_calls_programs as programs
 from benchmarks.support.options import argument_parser
@@ -188,7 +189,11 @@ class Site:
 
     def _start_traefik(self) -> None:
         settings = yaml.safe_load((DEPLOY / "traefik/traefik.yml").read_text())
-        del settings["providers"]["file"], settings["entryPoints"]["web"]["http"]
+        del settings["entryPoints"]["web"]["http"]
+        dynamic = self._caller.directory / "dynamic"
+        dynamic.mkdir()
+        write_default_certificate(dynamic)
+        settings["providers"]["file"] = {"directory": str(dynamic)}
         settings["providers"]["consulCatalog"]["watch"] = self._column.way == "watch"
         file = self._caller.directory / "traefik.yml"
         file.write_text(yaml.safe_dump(settings))

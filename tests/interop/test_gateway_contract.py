@@ -24,17 +24,22 @@ from vendors.gateway_requests import (
     EDGE,
     HAPROXY,
     NGINX,
+    TRAEFIK,
     chat,
     read_events,
     status_and_attempts,
 )
 from vendors.gateway_shop import Shop
 
+from gossamer.peers.model.failing import Outcome
+from gossamer.peers.model.response_log import read_responses
+
 GATEWAYS = [kind for kind in (*ALL, "envoy") if find_program(kind)]
 UPLOAD_BYTES = 50 * 2**20
 PAUSE = 45  # seconds
-FAILURES = {502, 503, 504}
 CUT = "the connection ends early"
+# HAProxy closes a kept connection without a response if it cannot connect to an instance.
+FAILURES = {502, 503, 504, CUT}
 
 
 @pytest.fixture(scope="module")
@@ -106,8 +111,6 @@ def test_no_request_succeeds_without_an_instance(shop, open_clients, outage):
     with outage(shop):
         time.sleep(2)  # the caches count whole seconds
         results = at_once(calls)
-    if "nginx-edge" in edges:
-        assert results.pop(("nginx-edge", "/mobile/home")) == CUT
     assert {call: result for call, result in results.items() if result not in FAILURES} == {}
 
 
@@ -130,6 +133,19 @@ def test_a_kill_in_the_middle_of_a_response_does_not_look_like_its_end(shop, ope
     if "caddy" in GATEWAYS and caddy_version() < (2, 8):
         expected |= {kind: [] for kind in CADDY}
     assert results == expected
+
+
+def test_a_get_whose_instance_crashes_goes_to_another(open_clients):
+    results = at_each(open_clients(), status_and_attempts, method="GET", fault="crash-once")
+    # Traefik repeats it only if it was sent on a kept connection.
+    assert [kind for kind in results if results[kind] != (200, 2)] == [
+        kind for kind in TRAEFIK if results.get(kind) == (502, 1)
+    ]
+
+
+def test_only_haproxy_repeats_a_get_that_returns_500(open_clients):
+    results = at_each(open_clients(), status_and_attempts, method="GET", fault="500")
+    assert results == {kind: (500, 4 if kind in HAPROXY else 1) for kind in GATEWAYS}
 
 
 def test_a_large_upload_passes(open_clients):
@@ -253,3 +269,5 @@ def test_the_access_log_names_the_instance_and_the_client(shop, kind):
     assert int(fields["OriginStatus"]) == 500
     assert (fields["ClientHost"], fields["RequestMethod"]) == (client.address, "POST")
     assert fields["RequestPath"].partition("?")[0] == path
+    outcomes = read_responses(f"{lines()[0]}\n".encode()).outcomes
+    assert outcomes == {fields["ServiceAddr"]: (Outcome(client.address, "failed"),)}

@@ -83,7 +83,7 @@ def test_a_template_in_another_encoding_is_refused(template, encoding):
 
 def test_a_template_may_use_the_filters_of_lookups(template: Path) -> None:
     """The example and all filters of the manual work."""
-    page = manual_page("gateways.md").read_text()
+    page = manual_page("gateways.md").read_text() + manual_page("gateway-rules.md").read_text()
     shown, of_region = re.findall(r"```jinja\n(.*?)```", page, re.DOTALL)
     pools = pools_of(ONE, make_instance(port=9, tags=["v2", "eu"], zone="z2", metadata={"a": "b"}))
     template.write_text(shown)

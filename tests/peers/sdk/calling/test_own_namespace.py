@@ -330,3 +330,35 @@ def test_a_celery_task_calls_the_namespace_of_djangos_helper(peer, project, monk
         log = project / "servers.log"
         eventually(lambda: any(end in log.read_text() for end in ("reached ", "Traceback")), 300)
     assert "reached s s." in log.read_text()
+
+
+_KEPT = """
+from flask import Flask
+from gossamer import PeerConfig
+from gossamer.client import attach
+from gossamer.contrib.flask import register
+
+app = Flask("shop")
+peer = register(app, {given}, "shop", id="shop-1", port={port}, linger=0, **{fields})
+app.get("/")(lambda: peer.report("shop", "shop-1", "DOWN").service)
+"""
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    ("attaches", "fields", "service"),
+    [(False, {}, "staging/shop"), (True, {"namespace": ""}, "shop")],
+)
+def test_a_keeper_registers_in_the_namespace_of_its_helper(
+    peer, project, monkeypatch, attaches, fields, service
+):
+    port, config = free_port(), 'PeerConfig(bind="127.0.0.1:0", join=["{}:{}"])'
+    given = f"attach({address_of(peer)!r})" if attaches else config.format(*peer.address)
+    (project / "shop.py").write_text(_KEPT.format(given=given, port=port, fields=fields))
+    monkeypatch.setenv("GOSSAMER_NAMESPACE", "staging")
+    with servers_in(project) as start:
+        start("gunicorn", "-b", f"127.0.0.1:{port}", "-t", "300", "shop:app")
+        peer.wait_for(service, namespace="", timeout=300)
+        assert httpx.get(f"http://127.0.0.1:{port}/", timeout=60).text == service
+        eventually(lambda: peer.find(service, "shop-1", namespace="").status == "DOWN", 60)
+        assert [each.name for each in peer.services("*") if "shop" in each.name] == [service]

@@ -13,7 +13,7 @@ from functools import partial
 from heapq import merge
 from itertools import chain
 from operator import attrgetter, itemgetter
-from typing import Annotated, Any, NamedTuple, NotRequired, TypedDict
+from typing import Annotated, Any, NamedTuple, NotRequired, TypedDict, cast
 
 import trio
 
@@ -532,7 +532,7 @@ def _frequent(counts: Counter[str], most: int) -> list[str]:
 
 
 def _show_instance(instance: Instance, no_calls: str | None) -> FoundInstanceJson:
-    shown = FoundInstanceJson(**instance.to_json())
+    shown = cast("FoundInstanceJson", instance.to_json())
     if no_calls is not None:
         shown["no_calls"] = no_calls
     if instance.registered_with is not None:

@@ -113,7 +113,7 @@ def _filter_for(ports: Collection[int]) -> bytes:
 def _read_socket(data: bytes, start: int, end: int) -> Socket:
     family, state, port, *others = _SOCKET.unpack_from(data, start)
     start += _SOCKET.size
-    while start < end:
+    while state != LISTEN and start < end:
         length, kind = _ATTRIBUTE.unpack_from(data, start)
         if kind == _INFO:
             others += _SILENCES.unpack_from(data, start)

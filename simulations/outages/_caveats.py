@@ -64,6 +64,11 @@ def blind_spots(planner: TrialPlanner, singles: Sequence[Trial]) -> Iterator[str
         yield "lost writes: the mesh has no keys or permanent instances"
     if any(0 < len(trial.callers) < len(planner.called) for trial in singles):
         yield "in each run, most services that have no instance at the fault"
+    yield from _limits_of_any_search(planner)
+
+
+def _limits_of_any_search(planner: TrialPlanner) -> Iterator[str]:
+    mesh, layout = planner.mesh, planner.layout
     yield "cuts of single hosts, and of several zones or regions from the others"
     if len(mesh.zones) > len(mesh.regions) > 0:
         yield "single links between zones of different regions"

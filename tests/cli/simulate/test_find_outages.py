@@ -421,3 +421,10 @@ def test_shared_trials_have_the_outages_that_each_host_has_in_its_own(monkeypatc
 
     assert len(shared.verdicts) < len(each.verdicts)
     assert (down(shared), summaries(shared)) == (down(each), summaries(each))
+
+
+@pytest.mark.processes
+def test_the_report_names_the_hosts_that_a_trial_stands_for():
+    Path("mine.toml").write_text(REDUNDANT)
+    result = gossamer("simulate", "find-outages", "mine.toml", "--out", "out", "--workers", "1")
+    assert "alike      p0 stands for p1\n" in result.out

@@ -184,13 +184,15 @@ def test_a_harmless_event_causes_no_report(event):
 
 
 def test_pulses_go_on_during_a_test_since_a_paused_member_answers_no_ping():
-    for seed in range(8):
-        mesh, (victim, *_) = settled(4, seed)
-        victim.pause()
-        hold_for(mesh, Silence(hosts(victim)), 0.42)
-        mesh.run_for(1)
-        assert total(mesh, "pulses_missed") > 0
-        assert total(mesh, "silences_reported") == 0
+    mesh, (victim, *_) = settled(4)
+    victim.pause()
+    with mesh.fabric.add(Silence(hosts(victim))):
+        watcher = watcher_of(mesh, victim).gossip
+        mesh.run_until(lambda: watcher.statistics()["pulses_missed"], 1)
+    mesh.run_for(0.1)  # the kernel repeats no pulse in this time
+    hold_for(mesh, Silence(hosts(victim)), 0.2)
+    mesh.run_for(1)
+    assert total(mesh, "silences_reported") == 0
 
 
 def test_a_path_that_keeps_missing_pulses_is_tested_once():

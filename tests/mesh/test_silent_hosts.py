@@ -85,6 +85,18 @@ def test_all_workers_of_a_web_server_are_avoided_together():
         assert seconds_to_avoid(mesh, *peers[:4]) < SOON
 
 
+def test_workers_that_join_one_after_another_do_not_watch_only_each_other():
+    for seed in range(5):
+        mesh = Mesh(seed, trace=False)
+        first, *_ = mesh.add_peers(6, apart=1)
+        workers = []
+        for port in range(7941, 7945):
+            workers.append(mesh.add(seeds=[first.address], address=("10.0.9.1", port)))
+            mesh.run_for(1)
+        mesh.run_for(3)
+        assert seconds_to_avoid(mesh, *workers) < SOON
+
+
 def test_a_host_that_is_alone_in_its_zone_is_watched_from_another():
     def address_of(number):
         return ("10.0.1.1", 7940 + number) if number < 2 else (f"10.0.0.{number}", 7940)

@@ -62,6 +62,15 @@ def full_name(service: str, namespace: str | None) -> str:
     return service if "/" in str(service) else f"{namespace}/{service}"
 
 
+def selected_service(service: str | None, namespace: str | None) -> str | None:
+    """As `full_name`, for an operation that covers the whole mesh unless it gets a service."""
+    if namespace and not service:
+        raise BadInput(
+            "namespace", "namespace is that of one service, and selects none: give the service too"
+        )
+    return service and full_name(service, namespace)
+
+
 def split_name(service: str) -> tuple[str, str]:
     """Return the namespace of a service, empty for the default one, and its name there."""
     namespace, _, name = service.rpartition("/")

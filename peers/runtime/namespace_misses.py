@@ -6,7 +6,7 @@ The cause is logged once for each service, and added to the error of each call t
 
 import logging
 from collections.abc import Awaitable, Callable
-from inspect import isawaitable
+from inspect import isawaitable, iscoroutinefunction
 from typing import Any
 
 from gossamer.gossip import compose, move_parts
@@ -20,8 +20,8 @@ _LIMIT = 256
 
 def explaining(handle: Any, operation: str, service: str, proceed: Callable[[str], Any]) -> Any:
     """Return the result of `proceed(service)`, which may have to be awaited."""
-    # `AsyncClient` has this attribute, since its `knows` must be awaited too.
-    if getattr(handle, "_awaits_lookups", False):
+    is_async_wait = operation == "wait_for" and iscoroutinefunction(handle.wait_for)
+    if is_async_wait or getattr(handle, "_awaits_lookups", False):  # `AsyncClient`
         result = proceed(service)
         is_awaited = isawaitable(result)
         return _later(handle, operation, service, result) if is_awaited else result
@@ -65,12 +65,13 @@ def _find_cause(handle: Any, service: str) -> str | None:
 
 
 async def _await_cause(handle: Any, service: str) -> str | None:
-    if not getattr(handle, "_awaits_lookups", False):
+    # A handle has this attribute if it must ask another process.
+    if (knows := getattr(handle, "_awaited_knows", None)) is None:
         return _find_cause(handle, service)
     try:
-        if not handle._own_namespace.may_read_default or await handle.knows(service):
+        if not handle._own_namespace.may_read_default or await knows(service):
             return None
-        is_in_default = await handle.knows(split_name(service)[1], namespace="")
+        is_in_default = await knows(split_name(service)[1], namespace="")
     except GossamerError as error:
         handle._own_namespace.may_read_default = not isinstance(error, AccessDenied)
         return None

@@ -16,16 +16,20 @@ pytest.importorskip("httpx")
 import httpx
 
 from gossamer import (
+    BadInput,
     NoInstanceError,
     NotFound,
     PeerConfig,
     WaitTimeout,
     as_async,
     open_peer,
+    run_in_thread,
 )
 from gossamer.balance import Balancer
 from gossamer.client import AsyncClient, Client, attach
+from gossamer.contrib.asgi import lifespan
 from gossamer.peers.model import Registration
+from gossamer.peers.sdk.client._attachment_state import Attachment
 from gossamer.peers.sdk.embedding import blocking_view
 from gossamer.peers.sdk.embedding.on_asyncio import loop_view
 
@@ -193,6 +197,12 @@ async def test_every_method_takes_a_namespace(program):
         assert "namespace" in parameters or takes_more, name
 
 
+async def test_a_namespace_without_its_service_does_not_mean_the_whole_mesh(program):
+    for call in (program.accept_loss, program.events, partial(program.query, "load")):
+        with pytest.raises(BadInput, match="give the service too"):
+            await call(namespace="staging")
+
+
 async def test_a_full_name_and_the_argument_win(program, peer):
     shared = {"namespace": ""}
     assert (await program.choose("orders", **shared)).port == 1
@@ -232,6 +242,25 @@ async def test_a_miss_of_a_shared_service_names_the_cause(program, caplog, metho
     assert caplog.text.count(cause) == caplog.text.count("there is no service") == 1
 
 
+async def test_the_search_for_the_cause_does_not_block_the_loop(peer, monkeypatch, caplog):
+    wait, waits_on_loop = Attachment.wait, []
+
+    def noted(*args):
+        waits_on_loop.append(trio.lowlevel.in_trio_task())
+        return wait(*args)
+
+    async with handle_of("attached", peer) as handle:
+        monkeypatch.setattr(Attachment, "wait", noted)
+        with trio.move_on_after(60) as scope:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(as_async(handle).wait_for, "auth")
+                while "only the default one has" not in caplog.text:  # noqa: ASYNC110
+                    await trio.sleep(0.01)
+                assert not any(waits_on_loop)
+                nursery.cancel_scope.cancel()
+        assert not scope.cancelled_caught
+
+
 async def test_fronts_and_keys_keep_literal_names(peer):
     async with httpx.AsyncClient(base_url="http://{}:{}".format(*peer.http_address)) as http:
         listed = (await http.get("/v1/services/orders")).json()
@@ -266,3 +295,16 @@ async def test_without_a_namespace_the_rule_costs_one_call(view, method):
         own, behind = getattr(view(peer), method), getattr(peer._literal, method)
         own("orders")
         assert python_calls(own) <= python_calls(behind) + 1
+
+
+def test_an_async_view_of_a_helpers_handle_wraps_a_method_once(monkeypatch):
+    wrapped = []
+    monkeypatch.setattr(
+        "gossamer.peers.sdk.embedding._peer_methods.in_own_namespace",
+        lambda _handle, name, method: wrapped.append(name) or method,
+    )
+    with run_in_thread(PeerConfig(bind="127.0.0.1:0")) as peer:
+        view = as_async(lifespan(peer, "shop", port=1).peer)
+        for _ in range(3):
+            trio.run(view.lookup, "orders")
+    assert wrapped.count("lookup") == 1

@@ -22,7 +22,8 @@ def address_of(peer):
 def default_peer(monkeypatch):
     """Stands for the peer at 127.0.0.1:8761."""
     with run_in_thread(PeerConfig(name="default", bind="127.0.0.1:0", http="127.0.0.1:0")) as peer:
-        monkeypatch.setattr("gossamer.peers.sdk.client._failover.DEFAULT_HTTP", address_of(peer))
+        for module in ("sdk.client._failover", "api_client._settings"):
+            monkeypatch.setattr(f"gossamer.peers.{module}.DEFAULT_HTTP", address_of(peer))
         yield peer
 
 
@@ -73,7 +74,9 @@ def test_offline_only_from_env_reads_them(default_peer, shells_peer, monkeypatch
     monkeypatch.setattr("gossamer.peers.runtime.offline._is_on", True)
     with Client() as plain, Client.from_env() as asked:
         assert asked.info().name == "shell"
-        for request in (plain.info, lambda: next(plain.watch()), Client(token="t" * 40).info):
+        monkeypatch.delenv("GOSSAMER_HTTP")
+        others = Client(token="t" * 40).info, Client.from_env().info
+        for request in (plain.info, lambda: next(plain.watch()), *others):
             with pytest.raises(Unreachable, match="offline, and the client has no address"):
                 request()
 

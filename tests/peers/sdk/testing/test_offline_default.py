@@ -59,6 +59,7 @@ def beside(tmp_path, monkeypatch):
 
         def run(files, *arguments, **variables):
             for name, text in files.items():
+                (tmp_path / name).parent.mkdir(exist_ok=True)
                 (tmp_path / name).write_text(text.replace("PeerConfig.local()", seeded))
             done = subprocess.run(
                 [sys.executable, *arguments],
@@ -227,6 +228,7 @@ _PROJECT = {
     "server.py": _SELF_TEST,
     "testimonials.py": _SELF_TEST,
     "worker.py": "import django, writes; writes.write()",
+    "jobs/manage.py": "import sys; sys.path.append('.'); import writes; writes.write()",
     "test_traffic.py": "from unittest import mock; import writes; writes.write()",
 }
 
@@ -253,6 +255,7 @@ def test_other_runners_leave_no_trace(beside, line):
         ("server.py", ""),
         ("testimonials.py", ""),
         ("worker.py test", ""),
+        ("jobs/manage.py test", ""),
         ("test_traffic.py", ""),
         ("manage.py shell -c __import__('writes').write() -v0", ""),
     ],

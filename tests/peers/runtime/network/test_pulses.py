@@ -55,6 +55,15 @@ async def test_the_kernel_acknowledges_pulses_and_wakes_its_process_only_for_the
             assert await FrameStream(far).receive() is None
 
 
+@pytest.mark.parametrize("platform", ["darwin", "freebsd14", "win32"])
+async def test_other_systems_have_no_link_even_with_a_timerfd(monkeypatch, platform):
+    near, far = trio.socket.socketpair()
+    with near, far, monkeypatch.context() as patch:
+        stream = trio.SocketStream(near)
+        patch.setattr(sys, "platform", platform)
+        assert link_of(stream, None, lambda: None) is None
+
+
 async def test_the_timer_is_no_deadline_of_the_loop_and_ends_with_the_stream():
     descriptors, calls, deadlines = open_descriptors(), trio.Semaphore(0), []
 

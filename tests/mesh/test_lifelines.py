@@ -255,6 +255,14 @@ def test_many_workers_of_one_host_all_find_a_place_and_do_not_crowd_the_seed():
     assert seconds_to_remove(mesh, mesh["p7"]) < SOON
 
 
+def test_the_first_worker_takes_a_sibling_if_no_other_host_accepts_its_lifeline():
+    mesh = Mesh(1, trace=False)
+    seed = mesh.add(lifelines=False)
+    workers = [mesh.add(seeds=[seed.address], address=("10.0.9.1", port)) for port in (1, 2, 3)]
+    mesh.run_for(20)
+    assert total(mesh, "lifelines") == 2 * len(workers)
+
+
 def test_lifelines_outlast_the_key_with_which_they_were_opened():
     mesh = Mesh(1, trace=False)
     holders = KeyHolders(mesh, ring(key(1)))

@@ -97,6 +97,18 @@ def test_a_slow_server_does_not_stall_while_its_queue_moves(host):
         host.take(server).close()
 
 
+def test_a_server_that_sends_on_a_kept_connection_does_not_stall(host, monkeypatch):
+    server = host.listen()
+    host.call(server)
+    kept = host.take(server)
+    time.sleep(INTERVAL)  # so that the kernel sees the response as later than the request
+    kept.sendall(b"response")
+    host.call(server)
+    assert host.stalled()
+    monkeypatch.setattr(accept_queues, "LOOK_INTERVAL", 60)  # the response is now recent
+    assert not host.stalled(1)
+
+
 def test_a_busy_server_at_another_address_excuses_none(host):
     frozen = host.listen()
     busy = host.listen("127.0.0.2", frozen.getsockname()[1])

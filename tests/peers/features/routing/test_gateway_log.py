@@ -92,7 +92,7 @@ async def test_a_new_registration_does_not_inherit_a_long_mark(autojump_clock, t
         site.owner.deregister("orders", "8001")
         site.register(8001)
         for _ in range(5):
-            await site.call(1, lambda *_: 200)
+            await trio.sleep(1)  # without calls, whose success would end the mark anyway
             assert not site.failing()
 
 
@@ -114,6 +114,25 @@ async def test_a_shared_outage_leaves_all_instances_in_use(autojump_clock, tmp_p
         assert {site.reader.choose("orders").port for _ in range(100)} == {*PORTS}
         await site.call(5, lambda *_: 200)
         assert not site.failing()
+
+
+@pytest.mark.long
+async def test_a_mark_stays_short_after_a_shared_outage(autojump_clock, tmp_path):
+    async with open_site(tmp_path) as site:
+        await site.call(3, lambda *_: 500)
+        await site.call(12, first_is_broken)  # its mark ends, and returns
+        assert site.failing() == [8001]
+        await until(lambda: not site.failing(), 4.5)
+
+
+@pytest.mark.long
+async def test_a_lone_instance_keeps_its_calls(autojump_clock, tmp_path):
+    async with open_site(tmp_path) as site:
+        for port in PORTS[1:]:
+            site.owner.deregister("orders", str(port))
+        await trio.sleep(1)
+        assert await site.call(4, first_is_broken) == 80
+        assert site.failing() == [8001]
 
 
 @pytest.mark.long
@@ -190,6 +209,16 @@ def test_a_rotated_file_is_followed(tmp_path, way):
     assert file.take() == b"one\n"
     log.write_bytes(b"one\ntwo\n")
     assert file.take() == b"two\n"
+
+
+def test_the_old_lines_of_another_file_do_not_count(tmp_path):
+    log, other = tmp_path / "access.log", tmp_path / "other.log"
+    log.touch()
+    other.write_bytes(b"old\n")
+    file = LogFile(log)
+    file.take()
+    other.replace(log)
+    assert file.take() == b""
 
 
 def test_an_endless_line_is_read_once_and_not_kept(tmp_path):

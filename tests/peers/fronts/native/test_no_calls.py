@@ -12,6 +12,7 @@ pytestmark = [pytest.mark.long, pytest.mark.extras]
 
 STANDBY = "it is a standby with weight 0"
 NO_SHARE = "the canary rule v2 0% gives its version no share"
+NO_SHARE_THERE = "the canary rule v2 0% of the region us gives its version no share"
 TO_THE_CANARY = f"Calls to orders will go to new, although {NO_SHARE}."
 
 
@@ -94,7 +95,7 @@ async def test_a_failover_is_the_reason_and_saves_the_warning(autojump_clock):
         async with serve_lab(http_front(here).server(here)) as lab:
             assert (await get(lab, "/v1/no-calls/orders?region=*"))["instances"] == [
                 {"id": "spare", "region": "eu", "reason": STANDBY},
-                {"id": "new", "region": "us", "reason": NO_SHARE},
+                {"id": "new", "region": "us", "reason": NO_SHARE_THERE},
             ]
             assert await drain_warning(lab, "a")
             here.kv.put("gossamer/failover/orders", 'failover = "us"')
@@ -103,3 +104,18 @@ async def test_a_failover_is_the_reason_and_saves_the_warning(autojump_clock):
             assert await reasons(lab) == {"spare": "calls fail over to the region us"}
             here.kv.put("gossamer/failover/orders", "none")
             assert await reasons(lab) == {}
+
+
+@pytest.mark.parametrize("marked", ["eu", "us"])
+async def test_each_region_is_ranked_whole_and_on_its_own(autojump_clock, marked):
+    async with open_regions(eu=1, us=1) as world:
+        here = world["eu"][0]
+        for region in "eu", "us":
+            for port, name in enumerate("abc", 1):
+                world[region][0].register("orders", id=name, port=port)
+        world[marked][0].mark_failing("orders", "b", "broken", expires=60)
+        await trio.sleep(5)
+        async with serve_lab(http_front(here).server(here)) as lab:
+            assert (await get(lab, "/v1/no-calls/orders?region=*"))["instances"] == [
+                {"id": "b", "region": marked, "reason": "it is failing"}
+            ]

@@ -113,7 +113,7 @@ const INSTANCE_COLUMNS = [
   },
   { name: "Zone", rare: true, sortBy: (row) => row.zone, cell: (row) => row.zone },
   { name: "Member", sortBy: (row) => row.owner, cell: (row) => row.owner },
-  { name: "Why", below: true, cell: (row) => row.no_calls && html`<div>gets no calls, because ${row.no_calls}</div>` },
+  { name: "Why", below: true, cell: (row) => row.no_calls && `gets no calls, because ${row.no_calls}` },
 ];
 
 /** The card on the page of a service; a mesh without other regions asks for nothing. */

@@ -491,8 +491,9 @@ def test_undo_never_copies_a_maintenance(page, peer, selector, own):
     visit(page, peer, "services/orders")
     act(page, "Undrain", "Undrain it")
     expect(page.locator(".toast")).to_contain_text("it stays out of service")
-    if own:
-        undo(page)
+    if own:  # its own drain outlasts the maintenance, so no message may blame that
+        press(page, "Undo")
+        expect(page.locator(".toast", has_text="Undone")).to_have_text("Undone")
     expect(page.get_by_role("button", name="Undo")).to_have_count(0)
     assert gossamer("maintenance", "off", *selector[:2], http=peer.http).code == 0
     becomes(lambda: override(peer), ("OUT_OF_SERVICE" if own else "UP", own))
@@ -677,3 +678,33 @@ def test_a_sent_request_never_looks_cancelled(refused, peer):
         peer.signal(signal.SIGCONT)
     expect(refused.locator(".toast")).to_contain_text("Delete k: done")
     assert value(peer, "k") is None
+
+
+def test_an_undo_names_the_maintenance_that_still_holds(page, peer):
+    visit(page, peer, "services/orders")
+    act(page, "Drain", "Drain it")
+    expect(page.locator(".toast")).to_contain_text("done")
+    peer.ask("PUT", "/v1/maintenance", {})
+    press(page, "Undo")
+    expect(page.locator(".toasts")).to_contain_text("Undone; it stays out of service, since the")
+
+
+def test_an_undo_that_begins_a_maintenance_names_its_impact(page, peer):
+    peer.ask("PUT", "/v1/maintenance", {})
+    visit(page, peer, "members/a")
+    act(page, "End the maintenance", "End maintenance")
+    press(page, "Undo")
+    expect(page.locator(".toasts")).to_contain_text("Undone; left with nothing UP: orders.")
+
+
+@pytest.mark.parametrize("status", [502, 504])
+def test_the_error_of_a_proxy_is_no_refusal(refused, peer, status):
+    def lose_the_response(route):
+        route.fetch()
+        route.fulfill(status=status, body="<h1>Bad Gateway</h1>")
+
+    visit(refused, peer, "services/orders")
+    refused.route(f"**{ONE}/status*", lose_the_response)
+    act(refused, "Drain", "Drain it")
+    expect(refused.get_by_role("dialog").get_by_role("alert")).to_contain_text("did not respond")
+    assert override(peer) == ("OUT_OF_SERVICE", None)

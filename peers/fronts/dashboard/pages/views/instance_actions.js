@@ -69,7 +69,9 @@ async function undo(written, override) {
   const request = isOver ? ["DELETE", "/status"] : ["PUT", "/status", { status, reason, expires }];
   const { before, after } = await changeIfSame(written, ...request);
   if (!after) throw new Declined(describeChange(written, before));
-  if (describeHold(after)) return { outcome: `it ${describeHold(after)}` };
+  // A restored drain outlasts a maintenance.
+  const hold = (isOver || status !== "OUT_OF_SERVICE") && describeHold(after);
+  if (hold) return { outcome: `it ${hold}` };
   return override && isOver ? { outcome: `the earlier override has expired, so it is ${after.status}` } : {};
 }
 
@@ -96,9 +98,11 @@ function warnIfLast({ service, status }) {
  * That throws `Changed` if the warning has become another one, as when a colleague drains the rest.
  */
 function impactOf(instance) {
-  const read = async () => warnIfLast(instance) || (instance.status === "UP" && (await ask(pathOfNoCalls(instance))).drain_warning);
+  // The action matters more than its warning, which a peer of 0.23.0 behind the same proxy lacks.
+  const askPeer = () => ask(pathOfNoCalls(instance)).then((response) => response.drain_warning, () => null);
+  const read = async () => warnIfLast(instance) || (instance.status === "UP" && (await askPeer()));
   let shown = warnIfLast(instance);
-  const warning = read().then((sentence) => (shown = sentence), () => null);
+  const warning = read().then((sentence) => (shown = sentence));
   const recheck = async () => {
     const [before, present] = [shown, await read()];
     shown = present;

@@ -6,7 +6,7 @@ from real.command_line import gossamer
 from real.processes import eventually
 
 from gossamer.cli.common.client import PeerClient, read_peer
-from gossamer.cli.top._screen import _instance_cells, describe_instance
+from gossamer.cli.top._screen import _instance_cells, _service_cells, describe_instance
 from gossamer.cli.top._screen_data import MeshView
 
 STANDBY = "gets no calls, because it is a standby with weight 0"
@@ -80,3 +80,46 @@ def test_the_commands_use_the_same_words(peer):
     assert WARNING in run(peer, "drain", "orders", "one").err
     run(peer, "undrain", "orders", "one")
     assert WARNING in run(peer, "maintenance", "on", "--instance", "orders/one").err
+
+
+def test_top_counts_them_on_every_page_of_services(peer, monkeypatch):
+    monkeypatch.setattr("gossamer.cli.top._screen_data._PAGE", 1)
+    peer.register("billing", "one")
+    mesh = MeshView(PeerClient(read_peer(peer.http, {})))
+    mesh.start_polling()
+    try:
+        eventually(lambda: mesh.no_calls, 30, what="the counts")
+    finally:
+        mesh.close()
+    assert [_service_cells(row, mesh)[-1].plain for row in mesh.services] == ["", "2 get no calls"]
+
+
+def test_a_drain_works_if_a_proxy_leads_to_an_older_peer(browser, peer):
+    page = browser.new_page()
+    page.route("**/v1/no-calls/**", lambda route: route.fulfill(status=404, json={"error": "no"}))
+    page.goto(f"http://{peer.http}/#/instances/one?service=orders")
+    page.get_by_role("button", name="Drain").click()
+    page.get_by_role("button", name="Drain it").click()
+    expect(page.locator(".toast")).to_contain_text("Drain one: done", timeout=10_000)
+    page.close()
+
+
+def test_the_commands_stay_in_their_namespace(peer):
+    """The default namespace has the same ids, with other reasons."""
+    for port, (id, weight) in enumerate([("spare", 1), ("new", 0)], 9001):
+        path = f"/v1/services/orders/instances/{id}?namespace=staging"
+        assert peer.ask("PUT", path, {"port": port, "weight": weight})[0] == 201
+    name = "orders", "--namespace", "staging"
+    for arguments in name, ("staging/orders", "--namespace", "other"):
+        lines = run(peer, "lookup", *arguments).out.splitlines()
+        assert [line.split()[0] for line in lines if STANDBY in line] == ["new"]
+    assert "staging/orders will go to new" in run(peer, "drain", *name, "spare").err
+
+    run(peer, "undrain", *name, "spare")
+    mesh = MeshView(PeerClient(read_peer(peer.http, {})).within("staging"))
+    mesh.start_polling()
+    try:
+        eventually(lambda: mesh.no_calls, 30, what="the counts")
+    finally:
+        mesh.close()
+    assert mesh.no_calls == {"staging/orders": 1}

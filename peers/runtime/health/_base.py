@@ -8,7 +8,17 @@ from typing import Protocol
 
 import trio
 
-from gossamer.peers.model import CheckTarget, check_port, clean_address, format_address, numeric
+from gossamer.peers.inputs.windows import describe_errno
+from gossamer.peers.model import (
+    CheckTarget,
+    check_port,
+    clean_address,
+    format_address,
+    is_loopback,
+    is_wildcard,
+    numeric,
+)
+from gossamer.peers.system.local_ports import source_for
 
 
 class CheckFailed(Exception):
@@ -38,6 +48,9 @@ type CheckContexts = Mapping[tuple[bool, str | None], ssl.SSLContext]
 checking_tls = ContextVar[Callable[[], CheckContexts] | None]("checking_tls", default=None)
 """In the task of a check: returns its peer's current contexts, if that has files for them."""
 
+guarded_host = ContextVar[Callable[[], str] | None]("guarded_host", default=None)
+"""In the task of a check: returns its peer's IP address, if that peer has tokens."""
+
 
 def describe(error: BaseException) -> str:
     """Return the text of an error, or its name; the class may come from a user's program."""
@@ -45,6 +58,12 @@ def describe(error: BaseException) -> str:
         return str(error) or type(error).__name__
     except Exception:  # noqa: BLE001
         return type(error).__name__
+
+
+def reason(error: OSError) -> str:
+    """Return the text of the system; trio and Python put the address before it."""
+    code = error.errno or 0
+    return (describe_errno(code) if code > 0 else error.strerror or str(error)).lower()
 
 
 def with_response[Error: Exception](error: Error, response: str) -> Error:
@@ -76,10 +95,37 @@ class CheckAddress:
         """Return host and port for an instance."""
         return self.address or target.address, self.port or target.port
 
-    def goal(self, target: CheckTarget) -> str:
+    async def goal(self, target: CheckTarget) -> str:
         """Return the host to connect to; its name may resolve differently at the peer."""
-        named = self.address not in (None, target.address)
-        return self.address or target.address if named else target.ip or target.address
+        if self.address is not None and self.address != target.address:
+            return self.address
+        return target.ip or await _avoid_loopback(target.address)
+
+
+async def _avoid_loopback(address: str) -> str:
+    """Return the host at which to check an instance's address; raises `CheckFailed`.
+
+    A token needs `operate` for a loopback address, but nobody can tell in advance where a name will
+    lead. As for callers, a name that leads only to loopback stands for the peer's host.
+    """
+    peer_host = guarded_host.get()
+    if peer_host is None or known_ip(address, None) or is_loopback(home := peer_host()):
+        return address
+    found = [ip for ip in await look_up(address) if not (is_loopback(ip) or is_wildcard(ip))]
+    if found:
+        return min(found, key=lambda ip: (":" in ip) != (":" in home))
+    # A host whose address is translated may not reach itself there.
+    interface = source_for(home)
+    return home if interface is None or is_loopback(interface) else interface
+
+
+async def look_up(host: str) -> list[str]:
+    """Return the IP addresses of a host; raises `CheckFailed`."""
+    try:
+        found = await trio.socket.getaddrinfo(host, None, type=trio.socket.SOCK_STREAM)
+    except OSError as error:
+        raise CheckFailed(f"{host} does not resolve: {reason(error)}") from None
+    return [address for each in found if (address := numeric(str(each[4][0])))]
 
 
 class CheckWrapper:

@@ -33,12 +33,12 @@ from gossamer.peers.model import (
     numeric,
 )
 
-from ._base import CheckAddress, CheckFailed, CheckWrapper, known_ip
+from ._base import CheckAddress, CheckFailed, CheckWrapper, known_ip, reason
 from ._consul_kinds import ExtendedCheck
 from ._definition import INTERVAL_LEAST, READING
 from ._grpc import GrpcCheck
 from ._http import HttpCheck
-from ._kinds import TcpCheck, reason
+from ._kinds import TcpCheck
 
 Resolve = Callable[[str], Awaitable[Sequence[str]]]
 """Returns the IP addresses of a host name; raises `OSError`."""

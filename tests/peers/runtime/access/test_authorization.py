@@ -414,3 +414,15 @@ async def test_a_batch_does_only_what_the_token_may_do_alone(wire: Wire) -> None
     assert [each["status"] for each in found] == [403, 201, 403]
     found = (await ask(wire, "POST", "/v1/batch", READER, body)).json["results"]
     assert [each["status"] for each in found] == [403, 403, 403]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("address", "status"), [("10.0.0.8", 200), ("127.0.0.1", 403)])
+async def test_an_edit_takes_no_check_to_loopback(wire, monkeypatch, address, status):
+    monkeypatch.setattr("gossamer.peers.runtime.health._prober.Prober.run", _passes)
+    target = "/v1/services/orders/instances/checked"
+    body = {"port": 1, "address": "10.0.0.9", "checks": [{"http": "/"}]}
+    edit = {**(await ask(wire, "PUT", target, ORDERS, body)).json, "address": address}
+    assert (await ask(wire, "PUT", target, ORDERS, edit)).status == status
+    assert (await ask(wire, "PUT", target, BOTH, edit)).status == 200
+    assert (await ask(wire, "PUT", target, ORDERS, {**edit, "weight": 2})).status == 200

@@ -2,11 +2,12 @@
 
 import socket
 import time
-from base64 import b64encode
 from http.client import HTTPResponse
 
 from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, Request, TextMessage
+
+from vendors.gateway_programs import AUTHORIZATION
 
 FILES = {
     "haproxy-dns": ["haproxy/dns.cfg"],
@@ -26,8 +27,6 @@ HAPROXY, NGINX, CADDY, TRAEFIK, EDGE = (
     tuple(kind for kind in ALL if word in kind)
     for word in ("haproxy", "nginx", "caddy", "traefik", "edge")
 )
-
-AUTHORIZATION = f"Basic {b64encode(b'shop:secret').decode()}"
 
 
 def by_kind(expected):

@@ -314,7 +314,7 @@ class SearchRoutes:
                 left -= service.summary.instances
                 yield from service.read(self._peek, pace)
         namespaces = _frequent(Counter(split_name(each.name)[0] for each in services), _CHOICES)
-        size = sum([500 + sum([block.size for block in each.blocks]) for each in services])
+        size = sum([each.size for each in services])
         by_name = {each.name: each for each in services}
         return _State(version, reasons, trio.current_time(), by_name, namespaces, size)
 

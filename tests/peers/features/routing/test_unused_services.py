@@ -97,6 +97,17 @@ async def test_a_page_reads_only_its_services(path: str, monkeypatch, autojump_c
         assert len(set(unpacked)) == EACH
 
 
+async def test_rows_that_a_search_reads_later_count_in_its_cache(monkeypatch, autojump_clock):
+    """The cache takes the size of a state once, before most services are read."""
+    monkeypatch.setattr(_search_routes, "_SAMPLE", 0)
+    states, make = [], _search_routes._State
+    monkeypatch.setattr(_search_routes, "_State", lambda *x: states.append(make(*x)) or states[-1])
+    async with two_peers() as (_, other), open_peer_lab(other) as lab:
+        assert (await lab.connect().get("/v1/instances?q=t1")).json["found"] == 8
+    (state,) = states
+    assert 0 < sum(x.size for each in state.services.values() for x in each.blocks) <= state.size
+
+
 async def test_a_warning_in_the_last_service_comes_first(monkeypatch, autojump_clock) -> None:
     """The counts of its service do not show it."""
     monkeypatch.setattr(_search_routes, "_SAMPLE", 0)

@@ -17,7 +17,7 @@ import httpx
 import pytest
 from real.needed import only_all
 from real.processes import eventually
-from vendors.gateway_programs import FRONTS, LIMIT, PROGRAMS, Site, find_program
+from vendors.gateway_programs import AUTHORIZATION, FRONTS, LIMIT, PROGRAMS, Site, find_program
 from vendors.gateway_requests import (
     ALL,
     CADDY,
@@ -258,7 +258,9 @@ def test_the_access_log_names_the_instance_and_the_client(shop, kind):
         pytest.skip("needs Caddy 2.9")
     path = "/orders/fault/500/a[1]"
     with shop.client(kind, with_log(shop.log)) as client:
-        assert client.post(f"{path}?page=2").status_code == 500
+        assert (
+            client.post(f"{path}?token=secret", headers={"Cookie": "id=secret"}).status_code == 500
+        )
 
     def lines():
         return [line for line in shop.log.read_text().splitlines() if f'"{client.address}"' in line]
@@ -268,6 +270,7 @@ def test_the_access_log_names_the_instance_and_the_client(shop, kind):
     assert fields["ServiceAddr"] in shop.instances
     assert int(fields["OriginStatus"]) == 500
     assert (fields["ClientHost"], fields["RequestMethod"]) == (client.address, "POST")
-    assert fields["RequestPath"].partition("?")[0] == path
+    assert fields.pop("RequestPath") == (f"{path}?token=secret" if kind in TRAEFIK else path)
+    assert not re.search(f"secret|{AUTHORIZATION.split()[1]}", json.dumps(fields))
     outcomes = read_responses(f"{lines()[0]}\n".encode()).outcomes
     assert outcomes == {fields["ServiceAddr"]: (Outcome(client.address, "failed"),)}

@@ -32,7 +32,7 @@ _CONTRIBUTOR_PAGES = [
 
 def _commands() -> list[str]:
     return [
-        line.split("    #")[0].strip()
+        line.split("    #")[0].strip().removesuffix(" &")
         for page in _PAGES
         for block in code_blocks(page, "")
         for line in block.removeprefix("$ ").replace("\n$ ", "\n").replace("\\\n", "").splitlines()

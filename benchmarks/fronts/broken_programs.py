@@ -3,6 +3,7 @@
 It needs Linux, Go, Node, nginx, Gunicorn, and the Traefik and Envoy of `make interop`.
 Each column has three instances on loopback, each with a peer of its own, behind a shipped gateway
 file. The gateway's log is read, except in the columns `sidecar`; `exec` has no health check.
+In the columns `nginx`, `render` has `--quiet 0.1`, as the guide advises.
 Five clients make 20 calls a second in all, with a timeout of 2 s.
 
 - errors: one instance responds with 500 for a minute.
@@ -76,6 +77,7 @@ class Shop:
             "/var/log/traefik/gossamer.log": str(file),
             "# access_log /var/log/nginx/gossamer.log": f"access_log {file}",
         }
+        self._site.render_flags = ("--quiet", "0.1") if self._way == "nginx" else ()
         self._site.open_gateway("nginx-file" if self._way in {"nginx", "gunicorn"} else "traefik")
         self._pids = sorted(self._await_all())
         stack.callback(os.kill, self._pids[1], signal.SIGCONT)

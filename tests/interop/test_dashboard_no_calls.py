@@ -106,8 +106,8 @@ def test_a_drain_works_if_a_proxy_leads_to_an_older_peer(browser, peer):
 
 def test_the_commands_stay_in_their_namespace(peer):
     """The default namespace has the same ids, with other reasons."""
-    for port, (id, weight) in enumerate([("spare", 1), ("new", 0)], 9001):
-        path = f"/v1/services/orders/instances/{id}?namespace=staging"
+    for port, (instance, weight) in enumerate([("spare", 1), ("new", 0)], 9001):
+        path = f"/v1/services/orders/instances/{instance}?namespace=staging"
         assert peer.ask("PUT", path, {"port": port, "weight": weight})[0] == 201
     name = "orders", "--namespace", "staging"
     for arguments in name, ("staging/orders", "--namespace", "other"):

@@ -11,7 +11,7 @@ from virtual.http_wire import serve_lab
 from virtual.whole_peers import open_town
 
 from gossamer.peers.fronts.kv import KeyValueMount
-from gossamer.peers.fronts.native import FollowMount, NativeMount, RestoreMount
+from gossamer.peers.fronts.native import FollowMount, NativeMount, RestoreMount, ServicePageMount
 from gossamer.peers.fronts.prometheus import PrometheusMount
 from gossamer.peers.inputs import routes
 from gossamer.peers.inputs.routes import RequestLine
@@ -45,6 +45,7 @@ async def test_a_peer_describes_each_route_and_its_parameters(autojump_clock: ob
                 PrometheusMount(),
                 follow,
                 RestoreMount(Mock()),
+                ServicePageMount(Mock(), {}),
                 KeyValueMount(peer.kv),
             ]
         )

@@ -287,7 +287,7 @@ def test_what_was_captured_has_every_kind() -> None:
         frames.add(items[0])
         if items[0] == PartEntries.KIND:
             entries |= {array(decode(entry))[0] for entry in array(items[1])}  # type: ignore[arg-type]
-    assert (messages, updates) == (set(range(10)), {0, 1, 2, 5})
+    assert (messages, updates) == (set(range(10)), {0, 1, 2, 5, 6})
     assert (frames, entries) == ({*range(12), Ask.KIND, Denied.KIND}, {1, 3, 4, 5})
     assert unknown > 0
     assert longer > 0

@@ -283,7 +283,7 @@ def test_the_worst_doubted_instances_are_suspect_but_at_most_half(seed):
             doubts[owner] = rng.choice([Doubt.NONE, *Doubt])
             index.set_doubt(owner, doubts[owner], subjects)
             assert index.suspects.is_shared(owner) == (
-                doubts[owner] in (Doubt.UNSTABLE, Doubt.SILENT)
+                doubts[owner] in (Doubt.UNSTABLE, Doubt.SILENT, Doubt.HOST_SILENT)
             )
         else:
             subject = rng.choice(subjects)
@@ -293,7 +293,13 @@ def test_the_worst_doubted_instances_are_suspect_but_at_most_half(seed):
         assert [*up] == [shown for shown in every if shown.status == "UP"]
         assert [*every] == sorted(every, key=tier_of)
         assert [*every] == [index.find(("orders", shown.id)) for shown in every]
-        levels = [doubts.get(shown.owner, 0) for shown in up if shown.verified]
+        # The index knows no host of these owners, so only their own processes share their fate.
+        levels = [
+            doubts.get(shown.owner, 0)
+            for shown in up
+            if shown.verified
+            and (doubts.get(shown.owner) != Doubt.HOST_SILENT or shown.source == "process")
+        ]
         worst = sorted(filter(None, levels), reverse=True)[: (len(up) + 1) // 2]
         marked = [doubts[shown.owner] for shown in every if shown.suspect]
         assert sorted(marked, reverse=True) == worst

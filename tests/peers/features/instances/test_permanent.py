@@ -42,8 +42,7 @@ class Servers:
 def servers(monkeypatch: pytest.MonkeyPatch) -> Servers:
     schedule_by_seed(monkeypatch, 1)
     servers = Servers()
-    for module in ("_kinds", "_http", "_grpc"):
-        monkeypatch.setattr(f"gossamer.peers.runtime.health.{module}.connect", servers.connect)
+    monkeypatch.setattr("gossamer.peers.runtime.health._kinds.connect", servers.connect)
     return servers
 
 

@@ -202,3 +202,19 @@ def test_a_firewall_has_a_direction(transport, behind, direction, fails) -> None
 
     assert (calls.outage > 2.5, calls.down) == (fails, fails)
     assert bool(calls.unreached) == fails
+
+
+@pytest.mark.long
+def test_half_of_the_packets_lost_fails_as_many_calls_as_on_linux() -> None:
+    """With real TCP, 17 to 20 % fail: a reused connection keeps the timers that loss inflated."""
+    document = {
+        "peers": 2,
+        "duration": 120,
+        "workload": {"instances": 0, "lookups": 0, "probes": 0},
+        "service": [{"name": "db", "peers": "p0", "permanent": True, "host": "dbhost"}],
+        "caller": [{"service": "db", "lookups": 6}],
+        "event": [{"at": 1, "disturb": "dbhost", "loss": 0.5}],
+    }
+    [found] = simulate(document).reach
+
+    assert found.unreached == pytest.approx(0.19, abs=0.05)

@@ -48,7 +48,7 @@ def test_the_verdict_names_the_need_at_the_end_of_the_lossy_path():
     assert (word, why[: len(root)]) == ("WARNING", root)
     assert cause_findings(report) == [
         root,
-        "api is degraded for all callers: it needs auth, which needs db, whose calls fail or stall",
+        "api fails for all callers: it needs auth, which needs db, whose calls fail or stall",
     ]
 
 

@@ -283,13 +283,13 @@ def test_a_rare_caller_sees_the_outage_that_there_was(seed):
 
 
 def test_an_outage_ends_when_the_next_prompt_call_begins():
-    """That call takes 0.13 s, since one of its packets is lost."""
+    """That call takes 0.4 s, since some of its packets are lost."""
     loss = {"at": 2, "for": 6, "disturb": "p1", "loss": 0.7}
     caller = {"lookups": 2, "timeout": 0.5, "retries": 1}
     report = simulate(scenario_of(6, 20, ["p0"], caller, loss, zone=ZONES, seed=129))
 
     last = [outage for row in report.reach for outage in row.outages][-1]
-    assert last.at + last.seconds == pytest.approx(7.873, abs=0.001)
+    assert last.at + last.at_most == pytest.approx(6.921, abs=0.001)
 
 
 def test_an_end_that_no_call_has_shown_is_a_range():

@@ -1,5 +1,6 @@
 """Pulses in whole meshes: all avoid a silent host within a second, and nothing else."""
 
+from itertools import permutations
 from math import inf
 from statistics import median
 
@@ -260,8 +261,24 @@ def test_instances_on_other_hosts_keep_their_calls_while_their_peer_is_briefly_a
     assert [each.id for each in registries[observer].lookup("web") if each.suspect] == ["local"]
 
 
+@pytest.mark.parametrize("seed", [1, 2, 3])
+def test_a_test_makes_no_minority_accuse_while_it_should_be_isolated(seed):
+    """Without pulses, the first member is declared dead after over 30 s."""
+    mesh, peers = settled(
+        43, seed, address_of=lambda number: (f"10.0.0.{max(number, 39)}", 1 + number)
+    )
+    silent = Silence(hosts(peers[0]))
+    mesh.fabric.add(silent)
+    mesh.run_for(25)
+    assert all(row.status.living for peer in peers[40:] for row in peer.gossip.members.values())
+
+
 def test_a_large_partition_checks_a_limited_number_of_members():
     mesh, peers = settled(44, address_of=lambda number: (f"10.0.0.{max(number, 39)}", 1 + number))
+    for peer, other in permutations(peers[40:], 2):  # so that they are each other's relays
+        peer.gossip.ping(other.name)
+        peer.drain()
+    mesh.run_for(0.1)
     mesh.fabric.add(Silence(hosts(peers[0])))
     mesh.run_for(SOON)
     assert [len(doubted_by(peer)) for peer in peers[40:]] == [32] * 4

@@ -203,6 +203,10 @@ class GuardedPeer:
             answer = await self.send(port, method, target + query, body=body.encode())
             assert answer.status < 300, answer.data
         self.peer.register("orders", namespace=namespace, address=ADDRESS, port=83, permanent=True)
+        # The list of instances without calls has only their ids.
+        self.peer.register(
+            "orders", namespace=namespace, id=marker, address=ADDRESS, port=84, weight=0
+        )
 
     def touch(self) -> None:
         """Change all services and keys, so that open streams tell of them."""

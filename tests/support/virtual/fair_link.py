@@ -27,7 +27,7 @@ class FairLink(Rule):
         if host != self._host or packet is self._released:
             return None
         size = len(packet.data) + _HEADERS
-        if packet.kind is PacketKind.UDP:
+        if packet.kind is PacketKind.UDP or not packet.metered:  # a pulse has its own stream
             self._datagram_bytes += size
             return None
         is_idle = not self._streams

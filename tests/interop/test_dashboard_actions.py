@@ -592,7 +592,7 @@ def test_plain_text_never_replaces_an_encrypted_value(refused, peer, tmp_path: P
     assert (sent, value(peer, "k")) == (["PUT"], encrypted)
 
 
-# Actions with two writes, and requests that are under way
+# Actions with two writes, and requests in flight
 
 NEAREST, TO_US = 'failover = "nearest"', 'failover = "us"'
 

@@ -46,7 +46,7 @@ class FailingMarks:
             )
 
     def subjects(self) -> Iterator[InstanceKey]:
-        """Return the names of the own instances."""
+        """Return the names of this peer's instances."""
         return iter(self._own)
 
     def place_for(self, witness: Witness, subject: InstanceKey) -> Place | None:
